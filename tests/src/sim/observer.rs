@@ -23,9 +23,8 @@ use super::world::Place;
 
 /// Time between two checks of the replicas.
 const LOOK: Duration = Duration::from_millis(5);
-/// After so many checks, the whole state is checked, too: of one replica after the other, because this takes most of a
-/// run's time, and their digests show that they are equal.
-const DEEP: usize = 100;
+/// After so many checks, the whole state is checked, too.
+const DEEP: u64 = 100;
 const READ: Duration = Duration::from_millis(700);
 
 /// Checks the internal state of the replicas.
@@ -33,14 +32,12 @@ pub(super) async fn watch(cluster: Arc<Cluster>, stop: CancellationToken) {
     let world = cluster.world.clone();
     let mut digests: BTreeMap<u64, [u8; 32]> = BTreeMap::new();
     let lease = cluster.config.raft.election_max;
-    let mut looks: usize = 0;
+    let mut looks = 0;
     while !stop.is_cancelled() {
         tokio::time::sleep(LOOK).await;
         looks += 1;
         let mut acting = Vec::new();
-        let replicas = cluster.all_running();
-        let turn = (looks / DEEP).checked_rem(replicas.len());
-        for (place, (id, running)) in replicas.into_iter().enumerate() {
+        for (id, running) in cluster.all_running() {
             let coordinator = &running.coordinator;
             cluster.led(id);
             // After a clock stood still, a lease that has ended may seem to run.
@@ -62,7 +59,7 @@ pub(super) async fn watch(cluster: Arc<Cluster>, stop: CancellationToken) {
             if let Some(fatal) = consensus.failure() {
                 world.violation(format!("r{id} stopped by itself: {fatal}"));
             }
-            if looks.is_multiple_of(DEEP) && turn == Some(place) {
+            if looks % DEEP == 0 {
                 let state = coordinator.state();
                 for problem in invariants::violations(&state) {
                     world.violation(format!("state of r{id}: {problem}"));

@@ -11,9 +11,8 @@ use std::time::Duration;
 use tokio::runtime::{Builder, RngSeed};
 use tokio::sync::Notify;
 
-/// Real time after which a run counts as stuck: some task spins while simulated time stands still. Seeds with many
-/// compactions take 100 s on a slow machine, and must stay far below this.
-const REAL_TIME_MAX: Duration = Duration::from_secs(480);
+/// Real time after which a run counts as stuck: some task spins while simulated time stands still.
+const REAL_TIME_MAX: Duration = Duration::from_secs(120);
 
 type Tell = Box<dyn Fn(String)>;
 

@@ -117,15 +117,48 @@ fn lineage_is_a_forest_of_the_dead(state: &State, found: &mut Vec<String>) {
                 found.push(format!("segment {parent} does not know its child {child}"));
             }
         }
-        if recovery::descendants(state, *child).contains(child) {
-            found.push(format!("segment {child} is its own ancestor"));
-        }
+    }
+    for id in own_ancestors(&state.lineage.children) {
+        found.push(format!("segment {id} is its own ancestor"));
     }
     let edges =
         |sets: &BTreeMap<SegmentId, Vec<SegmentId>>| sets.values().map(Vec::len).sum::<usize>();
     if edges(&state.lineage.parents) != edges(&state.lineage.children) {
         found.push("children and parents disagree".into());
     }
+}
+
+/// A segment of each cycle. Every edge is followed once: a clustering has one from each input to each output.
+fn own_ancestors(children: &BTreeMap<SegmentId, Vec<SegmentId>>) -> BTreeSet<SegmentId> {
+    let mut found = BTreeSet::new();
+    // For each segment that was reached: whether it lies on the path.
+    let mut on_path = BTreeMap::new();
+    for (root, of_root) in children {
+        if on_path.contains_key(root) {
+            continue;
+        }
+        on_path.insert(*root, true);
+        let mut path = vec![(*root, of_root.iter())];
+        while let Some((id, left)) = path.last_mut() {
+            let Some(child) = left.next() else {
+                on_path.insert(*id, false);
+                path.pop();
+                continue;
+            };
+            match on_path.get(child) {
+                Some(true) => {
+                    found.insert(*child);
+                }
+                Some(false) => {}
+                None => {
+                    on_path.insert(*child, true);
+                    let of_child = children.get(child).map_or(&[][..], Vec::as_slice);
+                    path.push((*child, of_child.iter()));
+                }
+            }
+        }
+    }
+    found
 }
 
 /// Every carried delete log has holders, all of which are there.
@@ -211,14 +244,20 @@ fn readers_are_given_each_row_once(state: &State, found: &mut Vec<String>) {
     for row in state.collections() {
         for view in recovery::recovery_view(state, row.id.into(), &[]) {
             let given: BTreeSet<SegmentId> = view.flushed.iter().copied().collect();
+            // What was made of the given segments so far. Each is visited once, however many parents it has.
+            let mut made = BTreeSet::new();
             for id in &given {
-                if let Some(child) = recovery::descendants(state, *id)
-                    .into_iter()
-                    .find(|child| given.contains(child))
-                {
-                    found.push(format!(
-                        "readers are given segment {id} and its child {child}"
-                    ));
+                let mut open = vec![*id];
+                while let Some(parent) = open.pop() {
+                    let children = state.children_of(parent).iter();
+                    for child in children.filter(|child| made.insert(**child)) {
+                        if given.contains(child) {
+                            found.push(format!(
+                                "readers are given segment {id} and its child {child}"
+                            ));
+                        }
+                        open.push(*child);
+                    }
                 }
                 let condemned = state
                     .segment(*id)
@@ -228,5 +267,32 @@ fn readers_are_given_each_row_once(state: &State, found: &mut Vec<String>) {
                 }
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn cycles_of(edges: &[(i64, i64)]) -> Vec<i64> {
+        let mut children: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        for &(parent, child) in edges {
+            let of_parent = children.entry(SegmentId(parent)).or_default();
+            of_parent.push(SegmentId(child));
+        }
+        own_ancestors(&children).iter().map(|id| id.0).collect()
+    }
+
+    #[test]
+    fn two_ways_to_a_descendant_are_no_cycle() {
+        let edges = [(1, 3), (1, 4), (2, 3), (2, 4), (3, 5), (4, 5), (1, 5)];
+        assert_eq!(cycles_of(&edges), [0; 0]);
+    }
+
+    #[test]
+    fn each_cycle_is_found() {
+        assert_eq!(cycles_of(&[(1, 1)]), [1]);
+        let edges = [(1, 2), (2, 3), (3, 4), (4, 2), (4, 5), (7, 8), (8, 7)];
+        assert_eq!(cycles_of(&edges), [2, 7]);
     }
 }

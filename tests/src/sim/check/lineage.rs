@@ -1,5 +1,7 @@
 //! Checks that every compaction in a state is all or nothing, and that its lineage is exact.
 
+use std::collections::BTreeSet;
+
 use quorate_meta::model::{Compaction, SegmentState};
 use quorate_meta::pb::{CompactionKind, CompactionState};
 use quorate_meta::{SegmentId, State};
@@ -37,24 +39,20 @@ fn completed(state: &State, task: &Compaction) -> Vec<String> {
             found.push(format!("input {input} is still there"));
         }
     }
+    let inputs: BTreeSet<SegmentId> = inputs(task).collect();
+    // An output that has lost a parent can never be undone, so it forgets the others, too.
+    let all_there = inputs.iter().all(|input| state.segment(*input).is_some());
     let mut rows_out = 0;
     for output in task.outputs().iter().copied() {
         let Some(segment) = state.segment(output) else {
             continue;
         };
         rows_out += segment.rows;
-        let parents = state.parents_of(output);
-        // An output that has lost a parent can never be undone, so it forgets the others, too.
-        let all_there = inputs(task).all(|input| state.segment(input).is_some());
-        for input in inputs(task).filter(|_| all_there) {
-            if !parents.contains(&input) {
-                found.push(format!("output {output} does not know its parent {input}"));
-            }
+        let parents: BTreeSet<SegmentId> = state.parents_of(output).iter().copied().collect();
+        for input in inputs.difference(&parents).filter(|_| all_there) {
+            found.push(format!("output {output} does not know its parent {input}"));
         }
-        if let Some(other) = parents
-            .iter()
-            .find(|id| !inputs(task).any(|input| input == **id))
-        {
+        if let Some(other) = parents.difference(&inputs).next() {
             found.push(format!("output {output} has {other} for a parent"));
         }
     }

@@ -217,9 +217,26 @@ where
     F: FnOnce(Arc<Cluster>) -> Fut + Send + 'static,
     Fut: Future<Output = ()>,
 {
+    script_with(None, seed, replicas, story)
+}
+
+/// The same, perhaps with a planted bug. Then it ends at the first violation.
+///
+/// # Errors
+/// The story panicked or did not end.
+pub fn script_with<F, Fut>(
+    sabotage: Option<Sabotage>,
+    seed: u64,
+    replicas: u64,
+    story: F,
+) -> Result<Vec<String>, String>
+where
+    F: FnOnce(Arc<Cluster>) -> Fut + Send + 'static,
+    Fut: Future<Output = ()>,
+{
     on_a_thread(seed, move || async move {
         let world = Arc::new(World::new(seed, trace_is_wanted()));
-        let cluster = cluster(&world, replicas, None, None);
+        let cluster = cluster(&world, replicas, sabotage, None);
         for id in cluster.ids() {
             if let Err(problem) = cluster.start(id).await {
                 world.violation(problem);
@@ -233,8 +250,15 @@ where
         }
         let stop = CancellationToken::new();
         let watching = tokio::spawn(observer::watch(cluster.clone(), stop.clone()));
-        story(cluster.clone()).await;
-        final_check::replicas_are_equal(&cluster).await;
+        let played = async {
+            story(cluster.clone()).await;
+            final_check::replicas_are_equal(&cluster).await;
+        };
+        tokio::select! {
+            biased;
+            () = played => {}
+            () = world.until_violated(), if sabotage.is_some() => {}
+        }
         stop.cancel();
         let _ = watching.await;
         cluster.end();

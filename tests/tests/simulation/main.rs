@@ -114,11 +114,6 @@ fn a_disk_that_forgets_synced_data_is_found() {
 }
 
 #[test]
-fn a_leader_that_goes_on_in_its_old_term_after_a_restart_is_found() {
-    finds(Sabotage::RestoreLeader, 30);
-}
-
-#[test]
 fn a_data_node_that_does_not_count_its_rows_is_found() {
     finds(Sabotage::UncountedRows, 30);
 }

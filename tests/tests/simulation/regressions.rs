@@ -3,10 +3,8 @@
 //! - replication to a follower whose next entries were purged;
 //! - request tokens and a leader whose clock is ahead;
 //! - a former leader that gets late answers after a partition, and must not take them for a confirmation;
-//! - a leader that dies during a change of members, which must not stay half done.
-//!
-//! A leader that goes on in its old term after a restart, whatever its log lost, is planted in
-//! `a_leader_that_goes_on_in_its_old_term_after_a_restart_is_found`.
+//! - a leader that dies during a change of members, which must not stay half done;
+//! - a leader that loses power after it has sent entries and before it has synced them, and is back at once.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -19,8 +17,8 @@ use quorate_replica::testing;
 use quorate_rpc::proto::quorate::meta::{GetRequest, PutRequest};
 use quorate_tests::sim::client::{Repeat, Session};
 use quorate_tests::sim::replica::{Cluster, Stop, member};
-use quorate_tests::sim::script;
 use quorate_tests::sim::world::Place;
+use quorate_tests::sim::{Sabotage, script, script_with};
 
 const PATIENCE: Duration = Duration::from_secs(10);
 
@@ -182,6 +180,52 @@ fn issue_seed_592_answers_from_before_confirm_no_leader() {
         });
         assert_eq!(found, Ok(Vec::new()), "seed {seed}");
     }
+}
+
+/// The leader loses power in the middle of writes, and is back before anybody misses it.
+async fn leaders_lose_what_they_sent(cluster: Arc<Cluster>) {
+    let teller = Teller::new(cluster.clone());
+    for round in 0..20 {
+        teller.put("register", &format!("{round}"), "").await;
+        let Some(leader) = cluster.leader() else {
+            continue;
+        };
+        for number in 0..10 {
+            let caller = cluster.clone();
+            let request = PutRequest {
+                key: format!("another-{round}-{number}"),
+                ..PutRequest::default()
+            };
+            tokio::spawn(async move {
+                let write = |c: Arc<Coordinator>| async move { c.put(request).await };
+                let from = Place::Client(2);
+                caller.call(from, leader, "put", PATIENCE, write).await
+            });
+            tokio::time::sleep(Duration::from_millis(1)).await;
+        }
+        cluster.stop(leader, Stop::PowerLoss).await;
+        cluster.start(leader).await.unwrap();
+    }
+    teller.put("register", "last", "").await;
+}
+
+#[test]
+fn a_leader_that_lost_power_writes_no_other_entries_in_its_old_term() {
+    for seed in 1..=3 {
+        let found = script(seed, 3, leaders_lose_what_they_sent);
+        assert_eq!(found, Ok(Vec::new()), "seed {seed}");
+    }
+}
+
+#[test]
+fn a_leader_that_goes_on_in_its_old_term_after_a_restart_is_found() {
+    let planted = Some(Sabotage::RestoreLeader);
+    let is_found = (1..=30).any(|seed| {
+        let found = script_with(planted, seed, 3, leaders_lose_what_they_sent).unwrap();
+        println!("seed {seed}: {found:?}");
+        !found.is_empty()
+    });
+    assert!(is_found);
 }
 
 /// Waits for a leader and returns its Raft node.

@@ -45,7 +45,7 @@ use run::Run;
 use tokens::{FollowerTime, KnownTokens};
 
 pub use applied::AppliedCounts;
-pub use check::Checks;
+pub use check::{CheckError, Checks};
 pub use etcd::{EtcdRows, etcd_change, is_wide};
 pub use lease_clock::LeaseClock;
 pub use wakes::{Hints, Wakes};

@@ -8,7 +8,7 @@ use quorate_meta::command::{Command, encode_entry, unfenced};
 use quorate_meta::model::channel::state_name;
 use quorate_meta::model::{self, Segment, SegmentState};
 use quorate_meta::{CollectionId, DataNodeId, SegmentId, State, Ts, feature, pb};
-use quorate_replica::machine::table_name;
+use quorate_replica::machine::{CheckError, table_name};
 use quorate_rpc::proto::quorate::admin::{
     Channel, GetCheckRequest, GetCheckResponse, ListChannelsRequest, ListChannelsResponse,
     ListNodesRequest, ListNodesResponse, ListSegmentsRequest, ListSegmentsResponse,
@@ -344,7 +344,7 @@ impl Coordinator {
     /// This replica's hashes at a marked index.
     ///
     /// # Errors
-    /// They do not come in time: the index was not marked, or this replica is behind.
+    /// They do not come in time: the index was not marked, or this replica is behind. Or the check gave way to later ones.
     pub async fn get_check(&self, request: GetCheckRequest) -> Result<GetCheckResponse> {
         let timeout_ms = match request.timeout_ms {
             0 => CHECK_TIMEOUT_MS,
@@ -365,7 +365,8 @@ impl Coordinator {
             })?;
         let state = match &result.state {
             Ok(state) => state,
-            Err(problem) => return Err(CoordError::Internal(problem.clone())),
+            Err(why @ CheckError::Skipped) => return Err(CoordError::Overloaded(why.to_string())),
+            Err(CheckError::Unreadable(why)) => return Err(CoordError::Internal(why.clone())),
         };
         Ok(GetCheckResponse {
             index: result.index,

@@ -1,6 +1,8 @@
 //! Hashes over all rows at marked log indexes, by which replicas are compared: regularly in the background, and by
 //! `quorate check --full`.
 
+mod turns;
+
 use std::collections::BTreeMap;
 use std::io;
 use std::ops::ControlFlow;
@@ -14,6 +16,7 @@ use quorate_raft_store::{Commit, ReadView, StateHash, StateHasher, StateMark, ba
 use tokio::sync::watch;
 
 use super::etcd::{EtcdRows, WhileWanted};
+use turns::Turns;
 
 /// How many results are kept.
 const KEPT: usize = 16;
@@ -28,9 +31,20 @@ pub struct CheckResult {
     /// Rolling digest there.
     pub digest: [u8; 32],
     /// Hash over all rows, the same as in a snapshot, or why it could not be made.
-    pub state: Result<StateHash, String>,
+    pub state: Result<StateHash, CheckError>,
     /// Broken invariants.
     pub violations: Vec<String>,
+}
+
+/// Why a replica has no hash at a marked index.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum CheckError {
+    /// It was never begun.
+    #[error("too many checks were waiting, and this one gave way to later ones")]
+    Skipped,
+    /// The rows could not be read.
+    #[error("{0}")]
+    Unreadable(String),
 }
 
 type Results = watch::Sender<BTreeMap<u64, Arc<CheckResult>>>;
@@ -40,11 +54,13 @@ type Results = watch::Sender<BTreeMap<u64, Arc<CheckResult>>>;
 pub struct Checks {
     /// The results for the current state. A state that replaces it gets its own.
     results: Mutex<Arc<Results>>,
+    turns: Arc<Turns>,
 }
 
 impl Checks {
     /// Takes a view of the state right after the entry just committed, and hashes it on another thread: slowly in the
-    /// background; otherwise at full speed, and with a check of the invariants.
+    /// background; otherwise at full speed, and with a check of the invariants. That loads the whole state once more, so
+    /// these take turns.
     pub(super) fn start(
         &self,
         index: u64,
@@ -54,10 +70,19 @@ impl Checks {
         let digest = commit.digest();
         // A weak reference ends the scan early when the state is closed or replaced.
         let results = Arc::downgrade(&*self.results.lock());
+        let turns = self.turns.clone();
         commit.fork_view(Box::new(move |view| {
-            let result = scan(index, digest, in_background, view, || {
-                results.strong_count() > 0
-            });
+            let wanted = || results.strong_count() > 0;
+            let check = || scan(index, digest, in_background, view, wanted);
+            let result = match in_background {
+                true => check(),
+                false => turns.run(index, check).unwrap_or(CheckResult {
+                    index,
+                    digest,
+                    state: Err(CheckError::Skipped),
+                    violations: Vec::new(),
+                }),
+            };
             if let Some(results) = results.upgrade() {
                 put(&results, result);
             }
@@ -141,7 +166,7 @@ fn scan(
         digest,
         state: scanned
             .map(|()| hasher.finish())
-            .map_err(|error| error.to_string()),
+            .map_err(|error| CheckError::Unreadable(error.to_string())),
         violations,
     }
 }

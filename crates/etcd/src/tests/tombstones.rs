@@ -54,6 +54,27 @@ fn with_keys(count: usize) -> Store {
 }
 
 #[test]
+fn a_deletion_of_large_values_reads_none_of_them() {
+    let mut store = Store::default();
+    let value = "v".repeat(1_400_000);
+    for key in ["k1", "k2"] {
+        store.put(key, &value);
+    }
+    let command = log::Command {
+        command: Some(Command::DeleteRange(delete("k", "l"))),
+    };
+    let rows = Counting::new(&store.rows);
+    crate::apply(&rows, 0, store.rules, &command).unwrap();
+    // The head and the two keys.
+    assert_eq!(rows.read.get(), 3);
+
+    assert_eq!(store.delete("k", "l"), 2);
+    let before = store.events.iter().map(|event| &event.prev_kv);
+    let before: Vec<usize> = before.flatten().map(|kv| kv.value.len()).collect();
+    assert_eq!(before, [value.len(); 2]);
+}
+
+#[test]
 fn many_keys_are_gone_at_once_and_their_rows_later() {
     let mut store = with_keys(20);
     let before = store.revision();

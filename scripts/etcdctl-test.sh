@@ -56,6 +56,8 @@ keys() {
     ctl put '' 5
     printf 'from\nstdin' | ctl put b
     ctl get a
+    # A store without users lets in whoever brings a password.
+    ctl --user root:secret get a
     ctl get none
     ctl get a b
     ctl get a --prefix

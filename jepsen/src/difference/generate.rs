@@ -6,7 +6,7 @@
 //! Some requests are never made, because etcd 3.4 answers them by chance:
 //!
 //! - Sorting more than 12 keys by a value that several share: only up to 12 does etcd keep them in order. So only
-//!   [`KEYS`] and the large key are ever written.
+//!   [`KEYS`], the large key and the keys of two candidates are ever written.
 //! - Watches from exactly the revision to which history was compacted: whether a delete at that revision is reported
 //!   depends on how far the deletion of old rows has come.
 //! - Compaction past the start of a new watch: etcd serves these every 100 ms, and ends one that is compacted before.
@@ -15,6 +15,7 @@
 //! One request is never made, because etcd 3.4 wrongly accepts it: a transaction that puts a key and deletes a range
 //! without an end that has this key. It refuses all other deletes of keys that are put.
 
+mod candidates;
 mod kv;
 mod txn;
 
@@ -30,7 +31,7 @@ use super::view::CHOSEN;
 use api::watch_create_request::FilterType;
 use api::watch_request::RequestUnion;
 
-/// Every key that is written, but for the large one.
+/// Every key that is written, but for the large one and those of candidates.
 const KEYS: [&[u8]; 9] = [
     b"a",
     b"aa",
@@ -56,7 +57,7 @@ const TTL_MAX: i64 = 9_000_000_000;
 /// Watch streams of a sequence.
 pub const STREAMS: usize = 2;
 /// Approximate number of steps in a sequence.
-const STEPS: usize = 50;
+const STEPS: usize = 60;
 
 /// The sequence of a seed.
 pub fn sequence(seed: u64) -> Vec<Step> {
@@ -93,7 +94,7 @@ struct Generator {
 
 impl Generator {
     fn add(&mut self, steps: &mut Vec<Step>) {
-        let step = match self.rng.random_range(0..100) {
+        let step = match self.rng.random_range(0..120) {
             0..24 => Step::call("KV/Range", &self.range()),
             24..46 => self.change("KV/Put", Self::put),
             46..54 => self.change("KV/DeleteRange", Self::delete),
@@ -128,7 +129,13 @@ impl Generator {
                 self.on_stream(request)
             }
             98 => return self.brief_lease(steps),
-            _ => return self.large(steps),
+            99 => return self.large(steps),
+            100 => {
+                let (name, password) = ("root".into(), "secret".into());
+                let request = api::AuthenticateRequest { name, password };
+                Step::call("Auth/Authenticate", &request)
+            }
+            _ => self.candidate(),
         };
         steps.push(step);
     }

@@ -116,8 +116,15 @@ impl Run<'_> {
         }
     }
 
-    /// Whether the release of etcd that is compared with has an answer of its own to this step.
+    /// Whether the release of etcd that is compared with has an answer of its own to this step, or it has no single one.
     async fn is_left_out(&self, step: &Step) -> Result<bool> {
+        if ["Lock/Lock", "Election/Campaign"].contains(&step.method) {
+            // Another candidate would wait. Of the same one, the replicas put the key again, and etcd does not.
+            let name = step.request.get_field_by_name("name");
+            let name = name.as_ref().and_then(|name| name.as_bytes());
+            let name = name.context("a candidate without a name")?;
+            return self.sides[0].has_candidates(name).await;
+        }
         let newest = match step.is_watch("create_request") {
             true => self.sides[0].revision().await?,
             // This matters to watches alone.

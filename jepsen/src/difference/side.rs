@@ -148,6 +148,20 @@ impl Side {
         Ok(header.revision)
     }
 
+    /// Whether somebody has or wants the lock of this name, or is a candidate of this election.
+    ///
+    /// # Errors
+    /// The store does not answer.
+    pub async fn has_candidates(&self, name: &[u8]) -> Result<bool> {
+        let range = api::RangeRequest {
+            key: [name, b"/"].concat().into(),
+            range_end: [name, b"0"].concat().into(),
+            ..Default::default()
+        };
+        let answer: api::RangeResponse = self.must("KV/Range", &range).await?;
+        Ok(answer.count > 0)
+    }
+
     async fn must<T: prost::Message + Default>(
         &self,
         method: &'static str,
@@ -179,6 +193,11 @@ impl Side {
             && let Some(id) = answer.get_field_by_name("ID").and_then(|id| id.as_i64())
         {
             self.view.chose(id);
+        }
+        if step.method == "Election/Campaign"
+            && let Ok(won) = answer.transcode_to::<api::election::CampaignResponse>()
+        {
+            self.view.won(won.leader.unwrap_or_default().rev);
         }
         Ok(self.view.answer(answer))
     }

@@ -65,5 +65,10 @@ pub fn descriptor(name: &str) -> MethodDescriptor {
 
 /// The path of the method `Service/Name`.
 pub fn path(name: &str) -> String {
-    format!("/etcdserverpb.{name}")
+    let package = match name.split_once('/') {
+        Some(("Lock", _)) => "v3lockpb",
+        Some(("Election", _)) => "v3electionpb",
+        _ => "etcdserverpb",
+    };
+    format!("/{package}.{name}")
 }

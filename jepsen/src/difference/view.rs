@@ -9,8 +9,9 @@ use prost_reflect::{DynamicMessage, Value};
 use super::releases::NEWER_FIELDS;
 
 /// Fields with a revision.
-const REVISIONS: [&str; 9] = [
+const REVISIONS: [&str; 10] = [
     "revision",
+    "rev",
     "create_revision",
     "mod_revision",
     "start_revision",
@@ -32,6 +33,9 @@ const NEW_LEASE: i64 = 30;
 /// The id by which requests name the first lease whose id the store chose; the next ones follow it.
 pub const CHOSEN: i64 = 1_000_000;
 
+/// Stands for the revision of the leader's key that the last campaign returned.
+pub const LAST_WON: i64 = 2_000_000;
+
 /// The revisions and leases of one store.
 #[derive(Debug, Default)]
 pub struct View {
@@ -39,6 +43,8 @@ pub struct View {
     offset: i64,
     /// Ids of leases that it chose, in order.
     chosen: Vec<i64>,
+    /// What [`LAST_WON`] stands for; 0 before the first campaign.
+    won: i64,
 }
 
 impl View {
@@ -46,7 +52,7 @@ impl View {
     pub fn at(revision: i64) -> Self {
         Self {
             offset: revision - 1,
-            chosen: Vec::new(),
+            ..Self::default()
         }
     }
 
@@ -55,11 +61,18 @@ impl View {
         self.chosen.push(lease);
     }
 
+    /// Notes the revision of the key with which a campaign was won, as the store counts.
+    pub fn won(&mut self, revision: i64) {
+        self.won = revision;
+    }
+
     /// Translates a request for this store. Revision 0 means none and stays 0.
     pub fn request(&self, message: &DynamicMessage) -> DynamicMessage {
         let mut message = message.clone();
         each_number(&mut message, &|name, number| {
-            if REVISIONS.contains(&name) && number > 0 {
+            if (name, number) == ("rev", LAST_WON) {
+                self.won
+            } else if REVISIONS.contains(&name) && number > 0 {
                 number.saturating_add(self.offset)
             } else if LEASES.contains(&name) {
                 let place = number.checked_sub(CHOSEN);

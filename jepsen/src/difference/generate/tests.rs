@@ -7,7 +7,7 @@ use super::kv::TOO_LARGE_BYTES;
 use super::*;
 
 const SEEDS: u64 = 150;
-const METHODS: [&str; 12] = [
+const METHODS: [&str; 19] = [
     "KV/Range",
     "KV/Put",
     "KV/DeleteRange",
@@ -19,6 +19,13 @@ const METHODS: [&str; 12] = [
     "Lease/LeaseTimeToLive",
     "Lease/LeaseLeases",
     "Maintenance/HashKV",
+    "Auth/Authenticate",
+    "Lock/Lock",
+    "Lock/Unlock",
+    "Election/Campaign",
+    "Election/Proclaim",
+    "Election/Leader",
+    "Election/Resign",
     WATCH,
 ];
 

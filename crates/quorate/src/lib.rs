@@ -7,6 +7,7 @@
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
+mod allocators;
 pub mod answer;
 mod certs;
 mod cli;
@@ -42,8 +43,15 @@ pub fn main(commit: Option<&'static str>) -> ExitCode {
         return watchdog::run();
     }
     let args = cli::parse(&words, release);
+    let restarted = match args.command.is_replica() {
+        true => allocators::restart_with_settings(&words),
+        false => Ok(()),
+    };
     if let Err(error) = cli::start_logging(args.command.serves()) {
         return error.report();
+    }
+    if let Err(error) = restarted {
+        tracing::warn!(%error, "this replica may take much more memory; see Memory in docs/operations.md");
     }
     if args.command.gives_way() {
         // The threads of the runtime inherit the priority of this one.

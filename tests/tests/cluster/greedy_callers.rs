@@ -209,3 +209,16 @@ async fn who_reads_nothing_is_refused_more_and_then_hung_up_on() {
     })
     .await;
 }
+
+/// `make soak MINUTES=10 ODD=8` shows what readers do to a replica without these settings.
+#[tokio::test]
+async fn a_replica_sets_its_allocators_up() {
+    let mut cluster = Cluster::start(Options::new(1, 0)).await;
+    let leader = cluster.leader().await;
+    let replica = cluster.replica(leader).pid().unwrap();
+    let variables = std::fs::read(format!("/proc/{replica}/environ")).unwrap();
+    let variables: Vec<&[u8]> = variables.split(|byte| *byte == 0).collect();
+    for wanted in ["MALLOC_ARENA_MAX=1", "MIMALLOC_ALLOW_THP=0"] {
+        assert!(variables.contains(&wanted.as_bytes()), "{wanted}");
+    }
+}

@@ -1,0 +1,38 @@
+//! Sets a replica's two allocators up for many threads.
+//!
+//! Both read variables when a program starts, and to change their settings later takes unsafe code. So a replica starts
+//! itself again.
+
+use std::ffi::OsString;
+use std::io;
+use std::os::unix::process::CommandExt;
+use std::process::Command;
+
+const SETTINGS: [(&str, &str); 2] = [
+    // RocksDB uses glibc, where memory that is freed in one arena serves no other. Many threads read blocks into the
+    // cache, so in time each arena would grow to the size of the whole cache.
+    ("MALLOC_ARENA_MAX", "1"),
+    // Each thread has pages of its own in mimalloc, most of them nearly empty. Huge pages would make all of that
+    // resident.
+    ("MIMALLOC_ALLOW_THP", "0"),
+];
+/// Marks the second start. glibc may remove its own variable for a program with capabilities.
+const RESTARTED: &str = "_QUORATE_RESTARTED";
+
+/// Starts this process again with these words, and with the settings that it lacks. Returns only if it goes on as it is.
+///
+/// # Errors
+/// The program cannot be found or run.
+pub(crate) fn restart_with_settings(words: &[OsString]) -> io::Result<()> {
+    let is_set = |name: &str| std::env::var_os(name).is_some();
+    let lacking = SETTINGS.into_iter().filter(|(name, _)| !is_set(name));
+    let lacking: Vec<_> = lacking.collect();
+    if lacking.is_empty() || is_set(RESTARTED) {
+        return Ok(());
+    }
+    let mut command = Command::new(std::env::current_exe()?);
+    if let Some((name, arguments)) = words.split_first() {
+        command.arg0(name).args(arguments);
+    }
+    Err(command.envs(lacking).env(RESTARTED, "1").exec())
+}

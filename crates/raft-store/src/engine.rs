@@ -53,6 +53,22 @@ impl BatchOp {
             BatchOp::DeleteRange { from, to } => from.len() + to.len(),
         }
     }
+
+    /// The only key that it changes; none for a range.
+    fn key(&self) -> Option<&[u8]> {
+        match self {
+            BatchOp::Put { key, .. } | BatchOp::Delete { key } => Some(key),
+            BatchOp::DeleteRange { .. } => None,
+        }
+    }
+}
+
+/// Sorts a batch by key without changing its effect: RocksDB finds a key's place faster right behind the key before.
+/// Changes of one key keep their order, and none passes the deletion of a range.
+pub(crate) fn sort_by_key(batch: &mut [BatchOp]) {
+    for between_ranges in batch.split_mut(|change| change.key().is_none()) {
+        between_ranges.sort_by(|one, other| one.key().cmp(&other.key()));
+    }
 }
 
 /// Called with each key and value of a scan, until it breaks.
@@ -166,4 +182,42 @@ pub(crate) trait Volume: Send + Sync {
 
     /// Whether work may leave the calling thread.
     fn may_use_threads(&self) -> bool;
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_sorted_batch_has_the_same_effect() {
+        let put = |key: u8, value: u8| BatchOp::Put {
+            key: vec![key],
+            value: vec![value],
+        };
+        let delete = |key: u8| BatchOp::Delete { key: vec![key] };
+        let range = || BatchOp::DeleteRange {
+            from: vec![0],
+            to: vec![9],
+        };
+        let mut batch = [
+            put(5, 1),
+            put(3, 1),
+            delete(5),
+            range(),
+            put(4, 2),
+            put(4, 1),
+            put(1, 1),
+        ];
+        sort_by_key(&mut batch);
+        let sorted = [
+            put(3, 1),
+            put(5, 1),
+            delete(5),
+            range(),
+            put(1, 1),
+            put(4, 2),
+            put(4, 1),
+        ];
+        assert_eq!(batch, sorted);
+    }
 }

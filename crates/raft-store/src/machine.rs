@@ -13,7 +13,7 @@ use bytes::Bytes;
 use quorate_planted::planted;
 
 use crate::codec;
-use crate::engine::{BatchOp, ReadView, ViewTask};
+use crate::engine::{BatchOp, ReadView, ViewTask, sort_by_key};
 use crate::state::database::Database;
 use crate::state::tables;
 use crate::state::{AppliedState, StateMark, StateShared, Stored};
@@ -228,6 +228,7 @@ impl<'a> Commit<'a> {
             return Ok(());
         }
         let mut batch = std::mem::take(&mut self.pending);
+        sort_by_key(&mut batch);
         batch.push(tables::write_applied(&self.applied));
         if let Err(error) = self.db.engine().write(batch, false) {
             self.failed = Some(format!("an earlier state write failed: {error}"));

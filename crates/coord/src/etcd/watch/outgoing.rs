@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use quorate_etcd::WatchAnswer;
-use tokio::sync::mpsc;
+use tokio::sync::mpsc::{self, error::TrySendError};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
@@ -51,7 +51,11 @@ impl WatchSender {
             return Ok(());
         }
         self.bytes = 0;
-        let waiting = std::mem::take(&mut self.waiting);
+        // Mostly there is room, and then no timer is needed.
+        let waiting = match self.sender.try_send(std::mem::take(&mut self.waiting)) {
+            Ok(()) => return Ok(()),
+            Err(TrySendError::Full(waiting) | TrySendError::Closed(waiting)) => waiting,
+        };
         let sent = timeout(STALL_TIMEOUT, self.sender.send(waiting));
         match self.or_closed(sent).await? {
             Ok(Ok(())) => Ok(()),
@@ -72,11 +76,14 @@ impl WatchSender {
     }
 
     /// Waits until the caller has gone or this replica stops.
-    pub(super) async fn wait_closed(&self) -> Status {
-        tokio::select! {
-            () = self.sender.closed() => cancelled_status(),
-            () = self.stopping.cancelled() => {
-                Status::unavailable("this replica is stopping; go on at another one")
+    pub(super) fn wait_closed(&self) -> impl Future<Output = Status> + use<> {
+        let (sender, stopping) = (self.sender.clone(), self.stopping.clone());
+        async move {
+            tokio::select! {
+                () = sender.closed() => cancelled_status(),
+                () = stopping.cancelled() => {
+                    Status::unavailable("this replica is stopping; go on at another one")
+                }
             }
         }
     }

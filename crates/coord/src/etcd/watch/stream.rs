@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
+use futures::stream::FuturesUnordered;
 use futures::{Stream, StreamExt};
 use quorate_etcd::api::watch_request::RequestUnion;
 use quorate_etcd::api::{ResponseHeader, WatchCreateRequest, WatchRequest, WatchResponse};
@@ -107,6 +108,8 @@ where
         let mut is_asking = true;
         let mut pulse = interval_at(Instant::now() + progress_interval, progress_interval);
         pulse.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        // Made once, and polled only when it was woken: each poll takes two locks.
+        let mut closed = FuturesUnordered::from_iter([self.outgoing.wait_closed()]);
         loop {
             self.send_events().await?;
             self.send_history().await?;
@@ -122,7 +125,7 @@ where
                 () = self.follower.wait_news(), if !is_behind => {}
                 () = std::future::ready(()), if is_behind => {}
                 _ = pulse.tick() => self.send_progress_notify().await?,
-                status = self.outgoing.wait_closed() => return Err(status),
+                Some(status) = closed.next() => return Err(status),
             }
         }
     }

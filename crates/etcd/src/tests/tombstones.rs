@@ -54,7 +54,7 @@ fn with_keys(count: usize) -> Store {
 }
 
 #[test]
-fn a_deletion_of_large_values_reads_none_of_them() {
+fn a_deletion_of_large_values_leaves_reading_them_to_watchers() {
     let mut store = Store::default();
     let value = "v".repeat(1_400_000);
     for key in ["k1", "k2"] {
@@ -63,10 +63,8 @@ fn a_deletion_of_large_values_reads_none_of_them() {
     let command = log::Command {
         command: Some(Command::DeleteRange(delete("k", "l"))),
     };
-    let rows = Counting::new(&store.rows);
-    crate::apply(&rows, 0, store.rules, &command).unwrap();
-    // The head and the two keys.
-    assert_eq!(rows.read.get(), 3);
+    let applied = crate::apply(&store.rows, 0, store.rules, &command).unwrap();
+    assert!(applied.events.is_none());
 
     assert_eq!(store.delete("k", "l"), 2);
     let before = store.events.iter().map(|event| &event.prev_kv);

@@ -95,8 +95,7 @@ impl Coordinator {
             let state = self.state();
             let segment = state.segment(SegmentId(request.segment_id));
             if segment.is_some_and(|it| state.effective_state(it) == SegmentState::Dropped) {
-                // It stays dropped: the save is ignored, whatever its files are.
-                return Ok(command);
+                return ignored(request);
             }
             // Read under the lock: files and their revision belong together.
             let known = match segment {
@@ -136,6 +135,19 @@ impl Coordinator {
             ..command
         })
     }
+}
+
+/// The save to a segment that is dropped, whatever its files are. A restore may enter the log before it, so it must not
+/// bring rows or positions without their files.
+///
+/// # Errors
+/// The writer names its rows, and would take them for stored.
+fn ignored(request: &SaveBinlogPathsRequest) -> Result<pb::SaveBinlogs> {
+    if request.row_ranges.is_empty() {
+        return Ok(addressed(request));
+    }
+    let reason = format!("segment not found[segment={}]", request.segment_id);
+    Err(CoordError::Rejected(RejectReason::SegmentNotFound, reason))
 }
 
 /// A save with its sender and its segment, but without files.

@@ -5,7 +5,7 @@
 //! Growing segment it inherited takes no grants until its channel's time tick has passed the floor.
 //! By then all old grants are over and their rows have been reported.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use parking_lot::Mutex;
@@ -166,7 +166,7 @@ impl Drop for SealGuard {
 /// Grants of all channels. Only one call at a time allocates rows of a channel.
 #[derive(Default)]
 pub struct Grants {
-    channels: Mutex<BTreeMap<String, Arc<tokio::sync::Mutex<ChannelGrants>>>>,
+    channels: Mutex<HashMap<String, Arc<tokio::sync::Mutex<ChannelGrants>>>>,
 }
 
 impl Grants {
@@ -179,7 +179,8 @@ impl Grants {
         }
     }
 
-    /// The latest time tick of each channel that has sent one. Channels that are locked at this moment are left out.
+    /// The latest time tick of each channel that has sent one, in no order. Channels that are locked at this moment are
+    /// left out.
     pub fn ticks(&self) -> Vec<(String, Ts)> {
         let channels = self.channels.lock();
         let ticks = channels.iter().filter_map(|(name, grants)| {

@@ -217,12 +217,18 @@ fn may_be_due(
     };
     let state = coordinator.state();
     grants.retain_growing(&state);
-    let is_due = |segment: &Segment| match state.effective_state(segment) {
-        SegmentState::Growing => reason_to_seal(&state, segment, &grants, scope, policy).is_ok(),
-        SegmentState::Flushing => true,
-        _ => false,
+    let is_due = |segment: &Segment| {
+        let has_work = match segment.state {
+            SegmentState::Growing => {
+                reason_to_seal(&state, segment, &grants, scope, policy).is_ok()
+            }
+            SegmentState::Sealed | SegmentState::Flushing => true,
+            _ => false,
+        };
+        // This is asked last, because it looks up the collection and the channel.
+        has_work && state.effective_state(segment) != SegmentState::Dropped
     };
-    is_awaited(&state, channel) || state.unflushed_on(channel).any(is_due)
+    is_behind_a_flush(&state, channel) || state.unflushed_on(channel).any(is_due)
 }
 
 /// Does what is due on a channel.
@@ -249,13 +255,15 @@ async fn look(
 
 /// Whether a channel has sealed segments, or a requested flush, that its data node has yet to write out.
 fn is_awaited(state: &State, channel: &str) -> bool {
-    let is_behind = state
-        .channel(channel)
-        .is_some_and(|row| !row.is_dropped() && is_durable(state, row).is_err());
-    is_behind
+    is_behind_a_flush(state, channel)
         || state
             .unflushed_on(channel)
             .any(|segment| state.effective_state(segment) == SegmentState::Sealed)
+}
+
+fn is_behind_a_flush(state: &State, channel: &str) -> bool {
+    let row = state.channel(channel);
+    row.is_some_and(|row| !row.is_dropped() && is_durable(state, row).is_err())
 }
 
 /// Flushing → Flushed, for every segment of a channel whose final save has come, from this or an earlier epoch.

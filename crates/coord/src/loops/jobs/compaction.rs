@@ -90,13 +90,15 @@ impl JobKind for CompactionJobs {
         node.takes_channels()
     }
 
-    fn may_have(state: &State, row: &Compaction, node: DataNodeId) -> bool {
-        let is_of_milvus = state.node(node).is_some_and(|node| node.is_of_milvus());
+    fn may_have(state: &State, row: &Compaction, node: &DataNode) -> bool {
+        if !node.is_of_milvus() {
+            return true;
+        }
         // Such a node does nothing else, and only to segments of its own channels.
         let is_merge = matches!(row.kind(), CompactionKind::Merge | CompactionKind::Mix);
         let channel = state.channel(&row.plan.channel);
         let watcher = channel.and_then(|channel| channel.watcher());
-        !is_of_milvus || (is_merge && watcher == Some(node))
+        is_merge && watcher == Some(node.id)
     }
 
     fn job(row: &Compaction) -> JobRow {
@@ -302,8 +304,9 @@ mod tests {
                 ..Default::default()
             };
             let task = Compaction::new(plan, Ts::ZERO);
-            let may_have = |id: &i64| CompactionJobs::may_have(&state, &task, DataNodeId(*id));
-            (5..8).filter(may_have).collect::<Vec<i64>>()
+            let nodes = state.nodes();
+            let takers = nodes.filter(|node| CompactionJobs::may_have(&state, &task, node));
+            takers.map(|node| node.id.0).collect::<Vec<i64>>()
         };
         assert_eq!(takers(CompactionKind::Merge), [5, 7]);
         assert_eq!(takers(CompactionKind::Sort), [7]);

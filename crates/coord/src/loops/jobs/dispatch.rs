@@ -49,22 +49,26 @@ impl<L: JobLeader, K: JobKind> Jobs<L, K> {
         if waiting.peek().is_none() {
             return chosen;
         }
-        let mut slots = free_slots::<K>(&self.leader, &state, self.kind.limits().per_node);
+        let slots = free_slots::<K>(&self.leader, &state, self.kind.limits().per_node);
+        // Looked up once: hundreds of jobs may each choose among a thousand data nodes.
+        let with_node = |slot: NodeSlots| Some((slot, state.node(slot.node)?));
+        let mut slots: Vec<_> = slots.into_iter().filter_map(with_node).collect();
         for row in waiting {
-            if slots.iter().all(|slot| slot.free == 0) {
+            if slots.iter().all(|(slot, _)| slot.free == 0) {
                 break;
             }
             let order = K::order(K::job(row).id);
-            let open = slots.iter().copied();
-            let open = open.filter(|slot| K::may_have(&state, row, slot.node));
-            let open: Vec<NodeSlots> = open.collect();
-            let picked = orders.pick_node(&order, &open).ok();
-            let Some(node) = picked.and_then(|node| state.node(node)) else {
+            let open = slots
+                .iter()
+                .filter(|(_, node)| K::may_have(&state, row, node));
+            let open: Vec<NodeSlots> = open.map(|(slot, _)| *slot).collect();
+            let Ok(picked) = orders.pick_node(&order, &open) else {
                 continue;
             };
-            for slot in slots.iter_mut().filter(|slot| slot.node == node.id) {
-                slot.free = slot.free.saturating_sub(1);
-            }
+            let Some((slot, node)) = slots.iter_mut().find(|(slot, _)| slot.node == picked) else {
+                continue;
+            };
+            slot.free = slot.free.saturating_sub(1);
             chosen.push(Choice {
                 row: row.clone(),
                 node: node.id,

@@ -101,8 +101,9 @@ pub(crate) trait JobKind: Send + Sync {
         !node.is_of_milvus()
     }
 
-    /// Whether this data node may have a job, of those that [suit](Self::suits).
-    fn may_have(_state: &State, _row: &Self::Row, _node: DataNodeId) -> bool {
+    /// Whether this data node may have a job, of those that [suit](Self::suits). It is asked for each waiting job and
+    /// each data node while the state is locked, so it must be cheap.
+    fn may_have(_state: &State, _row: &Self::Row, _node: &DataNode) -> bool {
         true
     }
 

@@ -32,7 +32,10 @@ impl Coordinator {
         let row = state.compaction(plan_id)?;
         let limits = compaction::limits(policy);
         let mut slots = free_slots::<CompactionJobs>(self, scope, state, limits);
-        slots.retain(|slot| CompactionJobs::may_have(state, row, slot.node));
+        slots.retain(|slot| {
+            let node = state.node(slot.node);
+            node.is_some_and(|node| CompactionJobs::may_have(state, row, node))
+        });
         let time_max = compaction::time_max(policy, row);
         let next = Some(policy.compaction.check_interval);
         let reason = match next_node::<CompactionJobs>(scope, row, time_max, &slots) {

@@ -1,6 +1,6 @@
 //! Why calls fail, and how each error is sent to a client.
 
-use quorate_meta::RejectReason;
+use quorate_meta::{RejectReason, SegmentId};
 use quorate_replica::ConsensusError;
 use quorate_rpc::proto::milvus::common;
 use quorate_rpc::status::{self, Code};
@@ -49,6 +49,12 @@ pub enum CoordError {
 }
 
 impl CoordError {
+    /// There is no such segment, in Milvus's words.
+    pub(crate) fn no_segment(id: SegmentId) -> Self {
+        let detail = format!("segment not found[segment={id}]");
+        Self::Rejected(RejectReason::SegmentNotFound, detail)
+    }
+
     /// The Milvus code for this error.
     pub fn code(&self) -> Code {
         match self {

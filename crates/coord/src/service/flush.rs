@@ -6,7 +6,7 @@ use std::sync::Arc;
 use quorate_meta::command::Command;
 use quorate_meta::model::{Level, Segment, SegmentState};
 use quorate_meta::pb::{self, Seal, SealReason};
-use quorate_meta::{CollectionId, RejectReason, SegmentId, State};
+use quorate_meta::{CollectionId, SegmentId, State};
 use quorate_rpc::proto::milvus::data::{FlushRequest, FlushResponse, GetFlushStateRequest};
 use quorate_rpc::proto::milvus::milvus::{
     GetFlushAllStateRequest, GetFlushAllStateResponse, GetFlushStateResponse,
@@ -146,10 +146,7 @@ impl Coordinator {
             for id in slice {
                 let segment = state.segment(*id);
                 if segment.is_none_or(|segment| segment.collection != collection) {
-                    return Err(CoordError::Rejected(
-                        RejectReason::SegmentNotFound,
-                        format!("segment not found[segment={id}]"),
-                    ));
+                    return Err(CoordError::no_segment(*id));
                 }
             }
             Ok(())

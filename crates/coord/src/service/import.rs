@@ -178,10 +178,7 @@ impl Coordinator {
         let (id, channel) = (SegmentId(request.segment_id), &request.channel_name);
         let state = self.state();
         let Some(segment) = state.healthy_segment(id) else {
-            return Err(CoordError::Rejected(
-                RejectReason::SegmentNotFound,
-                format!("segment not found[segment={id}]"),
-            ));
+            return Err(CoordError::no_segment(id));
         };
         if !segment.is_importing || *segment.channel != **channel {
             return Err(CoordError::Invalid(format!(

@@ -254,7 +254,7 @@ impl Coordinator {
             match (state.segment(id), state.build_of(id, index.index_id)) {
                 (None, _) => {
                     told.set_state(IndexState::None);
-                    told.fail_reason = format!("segment not found[segment={id}]");
+                    told.fail_reason = CoordError::no_segment(id).to_string();
                 }
                 (Some(_), None) => told.set_state(IndexState::Unissued),
                 (Some(_), Some(build)) => {

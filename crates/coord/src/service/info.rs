@@ -7,14 +7,14 @@ use std::collections::{BTreeSet, HashMap};
 use quorate_meta::decide::limits::PARTITIONS_MAX;
 use quorate_meta::model::Segment;
 use quorate_meta::plan::recovery::{self, ChannelView};
-use quorate_meta::{CollectionId, PartitionId, RejectReason, SegmentId, State, pb};
+use quorate_meta::{CollectionId, PartitionId, SegmentId, State, pb};
 use quorate_rpc::proto::milvus::common::SegmentState;
 use quorate_rpc::proto::milvus::data::{
     FieldBinlog, GetRecoveryInfoRequestV2, GetRecoveryInfoResponseV2, GetSegmentInfoRequest,
     GetSegmentInfoResponse, GetSegmentStatesRequest, GetSegmentStatesResponse, SegmentInfo,
     SegmentStateInfo, VchannelInfo,
 };
-use quorate_rpc::status::{self, Code};
+use quorate_rpc::status;
 
 use super::answer::AnswerRoom;
 use super::{at_most, collections, segment_ids};
@@ -88,7 +88,7 @@ impl Coordinator {
         } else {
             state.healthy_segment(id)
         };
-        let segment = segment.ok_or_else(|| not_found(id))?;
+        let segment = segment.ok_or_else(|| CoordError::no_segment(id))?;
         // A segment that was just opened has no files, so the disk need not be read.
         let is_new = segment.files == 0 && segment.rows == 0;
         let files = if is_new {
@@ -118,7 +118,9 @@ impl Coordinator {
         state: &'a State,
         id: SegmentId,
     ) -> Result<(&'a Segment, Vec<pb::BinlogRef>)> {
-        let segment = state.healthy_segment(id).ok_or_else(|| not_found(id))?;
+        let segment = state
+            .healthy_segment(id)
+            .ok_or_else(|| CoordError::no_segment(id))?;
         Ok((segment, self.files_of(id)?))
     }
 
@@ -155,14 +157,11 @@ impl Coordinator {
                     end_position: segment.dml_position().as_ref().map(wire::to_position),
                     status: Some(status::ok()),
                 },
-                None if staleness().is_some() => return Err(not_found(id)),
+                None if staleness().is_some() => return Err(CoordError::no_segment(id)),
                 None => SegmentStateInfo {
                     segment_id: id.0,
                     state: SegmentState::NotExist.into(),
-                    status: Some(status::fail(
-                        Code::SegmentNotFound,
-                        format!("segment not found[segment={id}]"),
-                    )),
+                    status: Some(CoordError::no_segment(id).to_body()),
                     ..Default::default()
                 },
             })
@@ -275,13 +274,6 @@ fn once(fields: &mut [FieldBinlog]) {
             .binlogs
             .retain(|log| seen.insert(log.log_path.clone()));
     }
-}
-
-fn not_found(id: SegmentId) -> CoordError {
-    CoordError::Rejected(
-        RejectReason::SegmentNotFound,
-        format!("segment not found[segment={id}]"),
-    )
 }
 
 pub(super) fn check_id_count(count: usize) -> Result<()> {

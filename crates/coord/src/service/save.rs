@@ -146,8 +146,7 @@ fn ignored(request: &SaveBinlogPathsRequest) -> Result<pb::SaveBinlogs> {
     if request.row_ranges.is_empty() {
         return Ok(addressed(request));
     }
-    let reason = format!("segment not found[segment={}]", request.segment_id);
-    Err(CoordError::Rejected(RejectReason::SegmentNotFound, reason))
+    Err(CoordError::no_segment(SegmentId(request.segment_id)))
 }
 
 /// A save with its sender and its segment, but without files.

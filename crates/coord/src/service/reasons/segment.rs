@@ -9,7 +9,7 @@ use quorate_meta::plan::expiry::{ExpiredPart, expiry_action};
 use quorate_meta::plan::flush::{NotFlushable, flush_target, flushable};
 use quorate_meta::plan::gc::{may_condemn, may_delete};
 use quorate_meta::text::format_duration;
-use quorate_meta::{DataNodeId, RejectReason as Refusal, SegmentId, State};
+use quorate_meta::{DataNodeId, SegmentId, State};
 use quorate_rpc::proto::quorate::admin::{GetReasonsResponse, Reason};
 
 use super::{Due, all, hindered, reason};
@@ -51,10 +51,7 @@ impl Coordinator {
         scope: &Scope,
         id: SegmentId,
     ) -> Result<GetReasonsResponse> {
-        let missing = || {
-            let detail = format!("segment not found[segment={id}]");
-            CoordError::Rejected(Refusal::SegmentNotFound, detail)
-        };
+        let missing = || CoordError::no_segment(id);
         let (channel, neighbours) = {
             let state = self.state();
             let channel = state.segment(id).ok_or_else(missing)?.channel.clone();

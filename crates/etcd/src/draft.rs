@@ -28,6 +28,8 @@ const CHANGES_IN_ROW: usize = 1024;
 const VALUE_INLINE_BYTES: usize = if cfg!(test) { 2 } else { 512 };
 /// Most bytes of events that are kept in memory. Larger revisions are read from the rows.
 const EVENTS_BYTES_MAX: u64 = 16 << 20;
+/// Most bytes of replaced keys that are read for these events. All writes wait meanwhile.
+const REPLACED_BYTES_MAX: u64 = 2 << 20;
 /// Bytes that an event takes besides its keys and values.
 const EVENT_BYTES: u64 = 256;
 
@@ -246,7 +248,7 @@ impl<'a> Draft<'a> {
     /// Adds an event. `old`: the key before, while its row exists.
     fn tell(&mut self, kind: EventType, kv: &KeyValue, old: Option<&StoredKey>) -> io::Result<()> {
         let old_size = old.map_or(0, StoredKey::size);
-        if !self.events.have_room(size(kv) + old_size) {
+        if !self.events.have_room(size(kv), old_size) {
             return Ok(());
         }
         let prev_kv = match old {
@@ -362,6 +364,8 @@ struct Events {
     /// `None`: they are too large.
     told: Option<Vec<Event>>,
     bytes: u64,
+    /// The part of these bytes that is of replaced keys.
+    replaced_bytes: u64,
 }
 
 impl Default for Events {
@@ -369,15 +373,17 @@ impl Default for Events {
         Self {
             told: Some(Vec::new()),
             bytes: 0,
+            replaced_bytes: 0,
         }
     }
 }
 
 impl Events {
-    /// Whether there is room for another event, with this many bytes of keys and values.
-    fn have_room(&mut self, bytes: u64) -> bool {
-        self.bytes += EVENT_BYTES + bytes;
-        if self.bytes > EVENTS_BYTES_MAX {
+    /// Whether there is room for another event, with a new key and a replaced one of this many bytes.
+    fn have_room(&mut self, new_bytes: u64, replaced_bytes: u64) -> bool {
+        self.bytes += EVENT_BYTES + new_bytes + replaced_bytes;
+        self.replaced_bytes += replaced_bytes;
+        if self.bytes > EVENTS_BYTES_MAX || self.replaced_bytes > REPLACED_BYTES_MAX {
             self.told = None;
         }
         self.told.is_some()

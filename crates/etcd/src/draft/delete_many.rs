@@ -15,14 +15,12 @@ use crate::key_range::KeyRange;
 use crate::log::{Change, KeyMetadata, Tombstone};
 use crate::row_key;
 use crate::rows::{HiddenRange, Rows, decode, scan};
-use crate::versions::{KeyRow, SHORT_ROW_BYTES, StoredKey, each_leased, each_live, until_row};
+use crate::versions::{KeyRow, SHORT_ROW_BYTES, each_leased, each_live, until_row};
 
 /// A deletion of more keys leaves a tombstone.
 const KEYS_AT_ONCE: usize = if cfg!(test) { 2 } else { 500 };
 /// So does a deletion of keys whose rows have more bytes.
 const BYTES_AT_ONCE: usize = 1 << 20;
-/// Watchers read the events of a deletion of more bytes from the rows. All writes would wait while it reads the values.
-const TOLD_BYTES_MAX: u64 = 2 << 20;
 
 /// Keys that are deleted together.
 #[derive(Clone, Copy)]
@@ -84,9 +82,6 @@ impl Draft<'_> {
         if is_wide {
             drop(found);
             return self.bury(many);
-        }
-        if found.iter().map(StoredKey::size).sum::<u64>() > TOLD_BYTES_MAX {
-            self.events.told = None;
         }
         let deleted = found.len() as u64;
         for old in found {

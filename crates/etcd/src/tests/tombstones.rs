@@ -73,6 +73,29 @@ fn a_deletion_of_large_values_leaves_reading_them_to_watchers() {
 }
 
 #[test]
+fn a_transaction_that_replaces_large_values_leaves_reading_them_to_watchers() {
+    let mut store = Store::default();
+    let value = "v".repeat(1_400_000);
+    for key in ["k1", "k2"] {
+        store.put(key, &value);
+    }
+    let txn = all([
+        Request::RequestPut(put("k1", "short")),
+        Request::RequestDeleteRange(delete("k2", "")),
+    ]);
+    let command = log::Command {
+        command: Some(Command::Txn(txn.clone())),
+    };
+    let applied = crate::apply(&store.rows, 0, store.rules, &command).unwrap();
+    assert!(applied.events.is_none());
+
+    store.txn(txn).unwrap();
+    let before = store.events.iter().map(|event| &event.prev_kv);
+    let before: Vec<usize> = before.flatten().map(|kv| kv.value.len()).collect();
+    assert_eq!(before, [value.len(); 2]);
+}
+
+#[test]
 fn many_keys_are_gone_at_once_and_their_rows_later() {
     let mut store = with_keys(20);
     let before = store.revision();

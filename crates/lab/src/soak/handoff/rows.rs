@@ -76,13 +76,13 @@ impl Rows {
             if had.segments.contains_key(&id) {
                 continue;
             }
-            match self.rows_of(&collection, id).await {
-                Some(rows) => {
-                    had.segments.insert(id, rows);
-                }
+            let Some(rows) = self.rows_of(&collection, id).await else {
                 // Rows that seem to be missing may be in this segment.
-                None => before.clear(),
-            }
+                before.clear();
+                // Most likely it is gone, because this check is behind. Trying the others would keep it behind for good.
+                break;
+            };
+            had.segments.insert(id, rows);
         }
         let held: Vec<u128> = had.keys().collect();
         let wrong = self.shared.with_model(|model| {

@@ -10,6 +10,7 @@ mod drains;
 mod etcd;
 mod orders;
 mod regressions;
+mod restores;
 mod suspensions;
 
 use std::time::Duration;

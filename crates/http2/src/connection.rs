@@ -23,7 +23,7 @@ use crate::body::{Incoming, RequestBody};
 use crate::call::{self, BoxError, Sender};
 use crate::frame::PREFACE;
 use crate::link::{Link, Part};
-use crate::protocol::Protocol;
+use crate::protocol::{KEPT_CALLS_MAX, Protocol};
 use crate::reason::{Fault, Reason};
 use crate::settings::Settings;
 use crate::stream::{Arrived, Rest, Room, Running};
@@ -183,6 +183,7 @@ where
                 return Poll::Pending;
             }
         }
+        self.protocol.shrink();
         if self.reads_later {
             cx.waker().wake_by_ref();
         }
@@ -317,6 +318,7 @@ where
                 self.run(stream, request, Rest::Nowhere);
             }
         }
+        parts.shrink_to(KEPT_CALLS_MAX);
         self.parts = parts;
     }
 

@@ -432,6 +432,19 @@ fn too_many_calls_are_refused_so_that_they_can_be_made_again() {
 }
 
 #[test]
+fn the_memory_of_a_burst_of_calls_is_given_back() {
+    let mut peer = Peer::new();
+    let streams = || (1..400).step_by(2);
+    streams().for_each(|stream| peer.open(stream));
+    peer.protocol.arrived.clear();
+    streams().for_each(|stream| peer.answer(stream, b"1"));
+    assert_eq!(peer.data(), 200);
+    peer.protocol.shrink();
+    assert!(peer.protocol.arrived.capacity() <= KEPT_CALLS_MAX);
+    assert!(peer.protocol.streams.capacity() <= 2 * KEPT_CALLS_MAX);
+}
+
+#[test]
 fn large_headers_are_answered_and_endless_ones_are_not() {
     let mut peer = Peer::with(Settings {
         headers_bytes_max: 1000,

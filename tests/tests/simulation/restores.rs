@@ -142,7 +142,6 @@ fn a_save_that_a_restore_overtakes_names_no_rows_without_their_files() {
         assert_eq!(found, Ok(Vec::new()), "{lag:?} after the restore");
         refusals.push(refusal.recv().unwrap());
     }
-    println!("{refusals:?}");
     // The first saves find the segment dropped, and the last ones flushed. So some came while the restore was under way.
     refusals.dedup();
     assert_eq!(refusals, [Code::SegmentNotFound, Code::UnexpectedError]);

@@ -53,46 +53,40 @@ fn with_keys(count: usize) -> Store {
     store
 }
 
-#[test]
-fn a_deletion_of_large_values_leaves_reading_them_to_watchers() {
+/// Checks that a command which replaces the large values of `k1` and `k2` does not read them, and that watchers get
+/// them all the same. Returns its answer.
+fn replace_large_values(command: Command) -> Answer {
     let mut store = Store::default();
     let value = "v".repeat(1_400_000);
     for key in ["k1", "k2"] {
         store.put(key, &value);
     }
-    let command = log::Command {
-        command: Some(Command::DeleteRange(delete("k", "l"))),
+    let logged = log::Command {
+        command: Some(command.clone()),
     };
-    let applied = crate::apply(&store.rows, 0, store.rules, &command).unwrap();
+    let applied = crate::apply(&store.rows, 0, store.rules, &logged).unwrap();
     assert!(applied.events.is_none());
 
-    assert_eq!(store.delete("k", "l"), 2);
+    let answer = store.run(command).unwrap();
     let before = store.events.iter().map(|event| &event.prev_kv);
     let before: Vec<usize> = before.flatten().map(|kv| kv.value.len()).collect();
     assert_eq!(before, [value.len(); 2]);
+    answer
+}
+
+#[test]
+fn a_deletion_of_large_values_leaves_reading_them_to_watchers() {
+    let answer = replace_large_values(Command::DeleteRange(delete("k", "l")));
+    assert!(matches!(answer, Answer::DeleteRange(it) if it.deleted == 2));
 }
 
 #[test]
 fn a_transaction_that_replaces_large_values_leaves_reading_them_to_watchers() {
-    let mut store = Store::default();
-    let value = "v".repeat(1_400_000);
-    for key in ["k1", "k2"] {
-        store.put(key, &value);
-    }
-    let txn = all([
+    let answer = replace_large_values(Command::Txn(all([
         Request::RequestPut(put("k1", "short")),
         Request::RequestDeleteRange(delete("k2", "")),
-    ]);
-    let command = log::Command {
-        command: Some(Command::Txn(txn.clone())),
-    };
-    let applied = crate::apply(&store.rows, 0, store.rules, &command).unwrap();
-    assert!(applied.events.is_none());
-
-    store.txn(txn).unwrap();
-    let before = store.events.iter().map(|event| &event.prev_kv);
-    let before: Vec<usize> = before.flatten().map(|kv| kv.value.len()).collect();
-    assert_eq!(before, [value.len(); 2]);
+    ])));
+    assert!(matches!(answer, Answer::Txn(_)));
 }
 
 #[test]

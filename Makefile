@@ -1,4 +1,4 @@
-# Quorate's tasks for people. `make help` lists them; the logic is in scripts/ and crates/xtask.
+# Quorate's tasks for people. `make help` lists them; the logic is in scripts/ and xtask.
 #
 # Every cargo call builds the whole workspace with one profile, so that the dependencies, RocksDB
 # above all, are compiled once and shared by all of them.

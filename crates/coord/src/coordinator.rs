@@ -111,7 +111,7 @@ impl Coordinator {
         let leading = leader::run(coordinator.clone(), cancel);
         coordinator
             .tasks
-            .spawn(quorate_tasks::run_essential("leadership", leading));
+            .spawn(quorate_runtime::tasks::run_essential("leadership", leading));
         coordinator.tasks.close();
         coordinator
     }

@@ -27,7 +27,7 @@ mod unsettled_channels;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_tasks::run_restarting_until;
+use quorate_runtime::tasks::run_restarting_until;
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 

@@ -13,7 +13,7 @@ use std::time::Duration;
 use quorate_meta::model::compaction::{KINDS, kind_name};
 use quorate_meta::pb::SealReason;
 use quorate_meta::plan::channel_balance::MoveReason;
-use quorate_metrics::{
+use quorate_runtime::metrics::{
     Buckets, COUNTS, Counter, Declared, Histogram, JOB_SECONDS, Label, MILLISECONDS, Metric,
     Publisher, SECONDS, declare,
 };

@@ -20,7 +20,7 @@ use quorate_meta::decide::LogPos;
 use quorate_meta::pb;
 use quorate_replica::Consensus;
 use quorate_replica::machine::{etcd_change, is_wide};
-use quorate_tasks::run_restarting_until;
+use quorate_runtime::tasks::run_restarting_until;
 use tokio::sync::{Mutex, mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 

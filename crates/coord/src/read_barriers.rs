@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use quorate_replica::Consensus;
-use quorate_tasks::run_restarting;
+use quorate_runtime::tasks::run_restarting;
 use tokio::sync::{Mutex, mpsc, oneshot};
 use tokio::time::{Instant, timeout_at};
 

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use futures::future::BoxFuture;
-use quorate_health::{ProbeReport, Probed};
 use quorate_rpc::ChannelOptions;
+use quorate_rpc::health::{ProbeReport, Probed};
 use tokio::net::TcpListener;
 
 use crate::metrics;
@@ -20,10 +20,12 @@ impl Probed for Node {
             let absence = self.absence();
             absence.map(|reason| format!("not-registered: {reason}"))
         };
-        let panicked = quorate_tasks::recent_panics().into_iter().map(|task| {
-            let (name, panics, reason) = (task.name, task.panics, task.reason);
-            format!("task: {name} panicked {panics} times ({reason})")
-        });
+        let panicked = quorate_runtime::tasks::recent_panics()
+            .into_iter()
+            .map(|task| {
+                let (name, panics, reason) = (task.name, task.panics, task.reason);
+                format!("task: {name} panicked {panics} times ({reason})")
+            });
         let hindrance = Some(self.problem()).filter(|problem| !problem.is_empty());
         let hindrance = hindrance.map(|problem| format!("object-store: {problem}"));
         ProbeReport {
@@ -34,7 +36,7 @@ impl Probed for Node {
 
     fn metrics(self: Arc<Self>) -> BoxFuture<'static, Option<String>> {
         metrics::of_node(&self);
-        let text = quorate_health::metrics_text();
+        let text = quorate_rpc::health::metrics_text();
         Box::pin(async move { text })
     }
 }
@@ -42,7 +44,7 @@ impl Probed for Node {
 /// Serves the health port until the node ends.
 pub(crate) async fn serve(node: Arc<Node>, listener: TcpListener) {
     let (options, stop) = (ChannelOptions::default(), node.stop.clone());
-    if let Err(error) = quorate_health::serve(node, listener, &options, stop).await {
+    if let Err(error) = quorate_rpc::health::serve(node, listener, &options, stop).await {
         tracing::error!(%error, "the health port failed");
     }
 }

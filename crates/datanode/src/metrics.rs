@@ -1,11 +1,11 @@
 //! Metrics that a data node publishes at its health port.
 
-use quorate_metrics::{
+use quorate_rpc::proto::milvus::data::CompactionPlanResult;
+use quorate_rpc::proto::milvus::index::{AnalyzeResult, IndexTaskInfo};
+use quorate_runtime::metrics::{
     Counter, Declared, Gauge, Histogram, JOB_SECONDS as JOB_BUCKETS, Label, Metric, Publisher,
     SECONDS, declare,
 };
-use quorate_rpc::proto::milvus::data::CompactionPlanResult;
-use quorate_rpc::proto::milvus::index::{AnalyzeResult, IndexTaskInfo};
 
 use crate::node::Node;
 use crate::worker::jobs::JobReport;
@@ -104,10 +104,14 @@ declare! {
 
 /// All metrics that a data node records.
 pub(crate) fn declared() -> Vec<&'static Declared> {
-    [METRICS, quorate_tasks::METRICS, quorate_stderr::METRICS]
-        .into_iter()
-        .flatten()
-        .collect()
+    [
+        METRICS,
+        quorate_runtime::tasks::METRICS,
+        quorate_runtime::stderr::METRICS,
+    ]
+    .into_iter()
+    .flatten()
+    .collect()
 }
 
 /// Publishes what the node has at the moment.

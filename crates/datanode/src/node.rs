@@ -11,7 +11,7 @@ use quorate_binlog::BinlogStore;
 use quorate_rpc::access::CertificateRoles;
 use quorate_rpc::proto::milvus::data::ChannelWatchState;
 use quorate_rpc::proto::quorate::node::Speeds;
-use quorate_tasks::run_restarting_until;
+use quorate_runtime::tasks::run_restarting_until;
 use tokio::net::TcpListener;
 use tokio::sync::Semaphore;
 use tokio::task::JoinHandle;
@@ -245,7 +245,7 @@ impl DataNode {
         let health_port = match config.listen_health {
             Some(address) => {
                 // What is counted before is lost.
-                quorate_health::start_recording(&metrics::declared());
+                quorate_rpc::health::start_recording(&metrics::declared());
                 Some(listen(address).await?)
             }
             None => None,
@@ -302,13 +302,13 @@ impl DataNode {
         });
         let serving = service::serve(Arc::clone(&node), listener, ended.clone().drop_guard());
         let server = tokio::spawn(async {
-            quorate_tasks::run_once("data-node-port", serving).await;
+            quorate_runtime::tasks::run_once("data-node-port", serving).await;
         });
         // It is served while the node still waits for the cluster.
         if let Some((listener, _)) = health_port {
             let serving = health::serve(Arc::clone(&node), listener);
             node.tasks
-                .spawn(quorate_tasks::run_once("health-port", serving));
+                .spawn(quorate_runtime::tasks::run_once("health-port", serving));
         }
         let advertise = match node.config.advertise.as_str() {
             "" => local_addr.to_string(),

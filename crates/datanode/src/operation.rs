@@ -116,7 +116,7 @@ fn watch(node: &Arc<Node>, info: ChannelWatchInfo) {
     let node_of_task = Arc::clone(node);
     node.tasks.spawn(async move {
         let node = node_of_task;
-        let beginning = quorate_tasks::run_once("watch", begin(&node, &own));
+        let beginning = quorate_runtime::tasks::run_once("watch", begin(&node, &own));
         let begun = tokio::select! {
             () = own.token.cancelled() => return,
             begun = tokio::time::timeout(WATCH_TIMEOUT, beginning) => matches!(begun, Ok(Some(()))),
@@ -232,5 +232,5 @@ fn release(node: &Arc<Node>, info: &ChannelWatchInfo) {
         }
     };
     node.tasks
-        .spawn(quorate_tasks::run_once("release", releasing));
+        .spawn(quorate_runtime::tasks::run_once("release", releasing));
 }

@@ -118,7 +118,7 @@ fn component_states(node: &Node, role: &str) -> ComponentStates {
     } else {
         StateCode::Healthy
     };
-    let panicked = quorate_tasks::recent_panics()
+    let panicked = quorate_runtime::tasks::recent_panics()
         .into_iter()
         .map(|task| KeyValuePair {
             key: "alarms".to_owned(),

@@ -102,7 +102,10 @@ impl Node {
                 }
             };
             // Some rows may be saved, others not: their writers find out and send the rest again.
-            if quorate_tasks::run_once("sync", work).await.is_none() {
+            if quorate_runtime::tasks::run_once("sync", work)
+                .await
+                .is_none()
+            {
                 node.abandon_channel(&own, "writing out its rows panicked");
             }
         });
@@ -147,7 +150,7 @@ async fn sync_segment(node: &Arc<Node>, own: &Arc<Ownership>, job: SegmentJob) {
             if rows > 0 && !gone {
                 let refresh = operation::reload_coverage(Arc::clone(node), Arc::clone(own));
                 node.tasks
-                    .spawn(quorate_tasks::run_once("refresh", refresh));
+                    .spawn(quorate_runtime::tasks::run_once("refresh", refresh));
             }
         }
         Outcome::Abandoned => {}
@@ -362,7 +365,7 @@ fn delete_all(node: &Arc<Node>, logs: &[EncodedLog]) {
         }
     };
     node.tasks
-        .spawn(quorate_tasks::run_once("tidy-up", deleting));
+        .spawn(quorate_runtime::tasks::run_once("tidy-up", deleting));
 }
 
 /// All log files of the rows of a job, in the order of the save.

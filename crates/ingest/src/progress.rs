@@ -195,11 +195,11 @@ async fn lines(progress: &mut watch::Receiver<IngestProgress>) {
             changed = progress.changed() => if changed.is_err() { break },
             () = tokio::time::sleep_until(next) => {
                 next += LINE_EVERY;
-                quorate_stderr::tell!("{}", line(&progress.borrow_and_update(), started.elapsed()));
+                quorate_runtime::stderr::tell!("{}", line(&progress.borrow_and_update(), started.elapsed()));
             }
         }
     }
-    quorate_stderr::tell!("{}", line(&progress.borrow(), started.elapsed()));
+    quorate_runtime::stderr::tell!("{}", line(&progress.borrow(), started.elapsed()));
 }
 
 /// One line about the progress after some time.

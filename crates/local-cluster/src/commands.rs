@@ -164,7 +164,7 @@ async fn problem_in(said: Option<impl AsyncRead + Unpin>, pass_on: bool) -> Opti
     while let Ok(Some(line)) = lines.next_line().await {
         match line.strip_prefix(ERROR) {
             Some(why) => problem = Some(why.to_owned()),
-            None if pass_on => quorate_stderr::tell!("{line}"),
+            None if pass_on => quorate_runtime::stderr::tell!("{line}"),
             None => {}
         }
     }

@@ -127,7 +127,7 @@ async fn begin(options: Options) -> Result<Outcome> {
     let scratch = Scratch::new("quorate-demo-", options.folder.clone())?;
     let file = sample::file_or_sample(options.file.as_deref(), scratch.temporary())?;
     let folder = scratch.folder().to_owned();
-    quorate_stderr::tell!(
+    quorate_runtime::stderr::tell!(
         "starting three replicas and two data nodes in {} …",
         folder.display()
     );

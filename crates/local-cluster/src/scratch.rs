@@ -35,7 +35,7 @@ impl Scratch {
     pub fn end(self, well: bool) {
         if !well && self.asked.is_none() {
             let kept = self.temporary.keep();
-            quorate_stderr::tell!("everything is kept in {}", kept.display());
+            quorate_runtime::stderr::tell!("everything is kept in {}", kept.display());
         }
     }
 }

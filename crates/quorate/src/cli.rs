@@ -312,11 +312,11 @@ pub(crate) fn start_logging(serves: bool) -> Result<(), CliError> {
             ))
         })?;
     if serves {
-        quorate_stderr::write_in_background()?;
+        quorate_runtime::stderr::write_in_background()?;
     }
     tracing_subscriber::fmt()
         .with_env_filter(filter)
-        .with_writer(|| quorate_stderr::Log)
+        .with_writer(|| quorate_runtime::stderr::Log)
         .with_ansi(std::io::IsTerminal::is_terminal(&std::io::stderr()))
         .init();
     Ok(())

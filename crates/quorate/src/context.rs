@@ -276,7 +276,7 @@ impl Context {
     fn client_with(&self, options: ClientOptions) -> Result<Client, CliError> {
         if let Some(warning) = self.exposure() {
             static TOLD: Once = Once::new();
-            TOLD.call_once(|| quorate_stderr::tell!("warning: {warning}"));
+            TOLD.call_once(|| quorate_runtime::stderr::tell!("warning: {warning}"));
         }
         let options = ClientOptions {
             deadline: self.timeout,
@@ -295,7 +295,9 @@ impl Context {
 fn tell_stale(address: &str, stale: &Staleness) {
     static TOLD: Once = Once::new();
     TOLD.call_once(|| {
-        quorate_stderr::tell!("warning: no replica leads; this is what {address} knows, {stale}")
+        quorate_runtime::stderr::tell!(
+            "warning: no replica leads; this is what {address} knows, {stale}"
+        )
     });
 }
 

@@ -72,7 +72,7 @@ impl CliError {
 
     /// Writes the one line and gives the exit code.
     pub fn report(&self) -> ExitCode {
-        quorate_stderr::tell!("{self}");
+        quorate_runtime::stderr::tell!("{self}");
         ExitCode::from(self.exit as u8)
     }
 }

@@ -87,7 +87,7 @@ fn block_on(threads: Option<usize>, work: impl Future<Output = ExitCode>) -> Exi
     let exit = runtime.block_on(work);
     // Nothing is left to do; a task that hangs must not keep the process.
     runtime.shutdown_timeout(Duration::from_secs(1));
-    quorate_stderr::flush();
+    quorate_runtime::stderr::flush();
     exit
 }
 
@@ -101,7 +101,7 @@ async fn run(args: cli::Args, release: Release) -> ExitCode {
         Ok(result) => result,
         Err(_) => {
             if quiet_for_long {
-                quorate_stderr::tell!(
+                quorate_runtime::stderr::tell!(
                     "still waiting for {} (up to {:?}) …",
                     context.endpoints().join(", "),
                     context.timeout()

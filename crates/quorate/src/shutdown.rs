@@ -25,7 +25,7 @@ pub fn token(exit_with_parent: bool) -> Result<CancellationToken, CliError> {
         signal(SignalKind::terminate())?,
     );
     let watching = watch_signals(token.clone(), interrupt, terminate);
-    tokio::spawn(quorate_tasks::run_essential("signals", watching));
+    tokio::spawn(quorate_runtime::tasks::run_essential("signals", watching));
     if exit_with_parent {
         let token = token.clone();
         // A thread of its own: a read of stdin cannot be cancelled, and must not hold up the end

@@ -1,6 +1,6 @@
 //! What the log measures.
 
-use quorate_metrics::{COUNTS, Histogram, Metric, Publisher, SECONDS, declare};
+use quorate_runtime::metrics::{COUNTS, Histogram, Metric, Publisher, SECONDS, declare};
 
 declare! {
     pub static METRICS;

@@ -72,7 +72,7 @@ impl AsyncRuntime for Runtime {
         T::Output: OptionalSend + 'static,
     {
         // Only a new start recovers what openraft's tasks hold, and openraft does not notice all of them end.
-        Tokio::spawn(quorate_tasks::run_essential("raft", future))
+        Tokio::spawn(quorate_runtime::tasks::run_essential("raft", future))
     }
 
     fn sleep(duration: Duration) -> Self::Sleep {

@@ -62,11 +62,14 @@ impl Incoming {
         let since = Instant::now();
         *self.0.lock() = Some(Kept { staging, since });
         let place = self.clone();
-        tokio::spawn(quorate_tasks::run_once("snapshot-kept", async move {
-            tokio::time::sleep(KEEP).await;
-            let mut kept = place.0.lock();
-            *kept = kept.take().filter(|kept| kept.since != since);
-        }));
+        tokio::spawn(quorate_runtime::tasks::run_once(
+            "snapshot-kept",
+            async move {
+                tokio::time::sleep(KEEP).await;
+                let mut kept = place.0.lock();
+                *kept = kept.take().filter(|kept| kept.since != since);
+            },
+        ));
     }
 }
 

@@ -19,6 +19,7 @@ mod fair_turn;
 pub mod files;
 pub mod forward;
 pub mod headers;
+pub mod health;
 pub mod json;
 pub mod peer;
 pub mod port;

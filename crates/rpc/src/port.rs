@@ -73,7 +73,7 @@ pub async fn serve_port<S>(
             let (service, settings) = (service.clone(), settings.clone());
             let (express, closed) = (express.clone(), closed.clone());
             let serving = serve_connection(connection, service, settings, express, closed);
-            open.spawn(quorate_tasks::run_once("connection", serving));
+            open.spawn(quorate_runtime::tasks::run_once("connection", serving));
         }
     }
     open.close();

@@ -128,13 +128,13 @@ impl Host {
             ..Default::default()
         };
         let telling = self.tell_until(Instant::now() + END_TIMEOUT, request);
-        quorate_tasks::run_once("audit", telling).await;
+        quorate_runtime::tasks::run_once("audit", telling).await;
     }
 
     /// Records that the cluster was formed, as soon as there is a trail.
     pub(crate) fn record_formed(self: &Arc<Self>, who: String, what: String) {
         let host = self.clone();
-        tokio::spawn(quorate_tasks::run_once("audit", async move {
+        tokio::spawn(quorate_runtime::tasks::run_once("audit", async move {
             let request = RecordRequest {
                 who,
                 what,

@@ -41,7 +41,7 @@ impl FileBudget {
         let others = OTHERS
             + limit / 16
             + PEERS_MAX
-            + quorate_health::CONNECTIONS_MAX
+            + quorate_rpc::health::CONNECTIONS_MAX
             + 3 * (RESERVED_MAX + GUESTS_MAX);
         let room = limit.saturating_sub(tables * DATABASES + others);
         let room = room.max(CLIENTS_MIN);

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use quorate_health::{ProbeReport, Probed};
+use quorate_rpc::health::{ProbeReport, Probed};
 use quorate_rpc::proto::milvus::common::{KeyValuePair, StateCode};
 use quorate_rpc::proto::milvus::data::data_coord_server::DataCoordServer;
 use quorate_rpc::proto::milvus::milvus::{ComponentInfo, ComponentStates};

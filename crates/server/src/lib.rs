@@ -44,7 +44,7 @@ use std::time::Duration;
 use futures::future::LocalBoxFuture;
 use quorate_replica::consensus::StartError;
 use quorate_rpc::tls;
-use quorate_tasks::run_restarting;
+use quorate_runtime::tasks::run_restarting;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
@@ -167,7 +167,7 @@ async fn serve(
         never = run_restarting("certificates", certificates) => match never {},
         never = run_restarting("settings", || reload::watch(&host, &hangups, &renewed)) => match never {},
         reason = watch::watch(&host) => Err(ServerError::OutOfService(reason)),
-        reason = quorate_tasks::wait_for_lost_task() => Err(ServerError::Stopped(reason)),
+        reason = quorate_runtime::tasks::wait_for_lost_task() => Err(ServerError::Stopped(reason)),
         ended = &mut sockets => Err(ServerError::Stopped(match ended {
             Ok(reason) => reason.unwrap_or_default(),
             Err(error) => error.to_string(),

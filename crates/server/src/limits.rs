@@ -88,7 +88,7 @@ pub static LIMITS: &[Limit] = &[
     ),
     count(
         "connections to the health port",
-        quorate_health::CONNECTIONS_MAX as u64,
+        quorate_rpc::health::CONNECTIONS_MAX as u64,
         "answered and closed",
     ),
     count(

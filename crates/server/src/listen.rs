@@ -21,7 +21,7 @@ use quorate_rpc::tls::incoming_within;
 use quorate_rpc::{
     BudgetLayer, CallBudget, ConnectionSeats, JsonLayer, RelayLayer, SeatLayer, serve_port,
 };
-use quorate_tasks::{run_essential, run_restarting};
+use quorate_runtime::tasks::{run_essential, run_restarting};
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
@@ -194,7 +194,7 @@ async fn serve_clients(
     let router = routes
         .into_axum_router()
         .layer(without_route)
-        .merge(quorate_health::probe_routes(host.clone()));
+        .merge(quorate_rpc::health::probe_routes(host.clone()));
     let budget = shared.budget;
     let access = &host.config().access;
     let gate = access.enabled.then(|| GateLayer(host.clone()));
@@ -264,6 +264,6 @@ async fn serve_peers(host: Arc<Host>, listener: TcpListener, closed: Cancellatio
 }
 
 async fn serve_health(host: Arc<Host>, listener: TcpListener, closed: CancellationToken) -> String {
-    let served = quorate_health::serve(host.clone(), listener, host.options(), closed).await;
+    let served = quorate_rpc::health::serve(host.clone(), listener, host.options(), closed).await;
     end_reason("the health port", served)
 }

@@ -517,7 +517,7 @@ async fn hand_over(coordinator: &Arc<Coordinator>, target: MemberId, why: &str) 
     coordinator.consensus().explain_handover(why);
     let coordinator = coordinator.clone();
     let handing = async move { step_down(&coordinator, target).await };
-    match tokio::spawn(quorate_tasks::run_once("hand-over", handing)).await {
+    match tokio::spawn(quorate_runtime::tasks::run_once("hand-over", handing)).await {
         Ok(Some(handed)) => handed,
         _ => Err(Status::internal(
             "the hand-over broke off; see the replica's log",

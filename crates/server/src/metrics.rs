@@ -4,8 +4,8 @@
 use std::path::Path;
 
 use quorate_coord::alarm::Alarm;
-use quorate_metrics::{Counter, Declared, Gauge, Label, Metric, Publisher, declare};
 use quorate_rpc::proto::quorate::admin::StatusResponse;
+use quorate_runtime::metrics::{Counter, Declared, Gauge, Label, Metric, Publisher, declare};
 
 use crate::watch::HealthReport;
 
@@ -156,8 +156,8 @@ declare! {
 pub(crate) fn declared() -> impl Iterator<Item = &'static Declared> {
     [
         METRICS,
-        quorate_tasks::METRICS,
-        quorate_stderr::METRICS,
+        quorate_runtime::tasks::METRICS,
+        quorate_runtime::stderr::METRICS,
         quorate_raft_store::METRICS,
     ]
     .into_iter()
@@ -168,7 +168,7 @@ pub(crate) fn declared() -> impl Iterator<Item = &'static Declared> {
 /// Begins to record. What is counted before is lost.
 pub(crate) fn begin() {
     let declared: Vec<&Declared> = declared().collect();
-    quorate_health::start_recording(&declared);
+    quorate_rpc::health::start_recording(&declared);
     // Otherwise it would appear only after its first change.
     disk_slow(false);
 }
@@ -233,7 +233,7 @@ fn flag(is_on: bool) -> f64 {
 mod tests {
     use std::collections::{BTreeMap, BTreeSet};
 
-    use quorate_metrics::Kind;
+    use quorate_runtime::metrics::Kind;
 
     use super::*;
     use crate::config::tests::with_rows;

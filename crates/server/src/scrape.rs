@@ -26,7 +26,7 @@ fn text(host: &Host) -> String {
         metrics::raft(&host.status());
         quorate_coord::metrics::of_replica(coordinator);
     }
-    let Some(mut text) = quorate_health::metrics_text() else {
+    let Some(mut text) = quorate_rpc::health::metrics_text() else {
         return String::new();
     };
     if let Ok(coordinator) = member {

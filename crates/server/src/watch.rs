@@ -31,7 +31,7 @@ use quorate_meta::feature;
 use quorate_raft_store::{MemberId, StateMark};
 use quorate_replica::clock::{Clocks, SystemClock};
 use quorate_rpc::proto::quorate::peer::{self, HealthResponse};
-use quorate_tasks::run_restarting;
+use quorate_runtime::tasks::run_restarting;
 use tokio::time::Instant;
 
 use super::history;
@@ -276,7 +276,7 @@ fn of_stores(replica: &Replica) -> Vec<(Alarm, String)> {
 
 /// Background tasks that panicked recently.
 fn panicked() -> Option<(Alarm, String)> {
-    let tasks: Vec<String> = quorate_tasks::recent_panics()
+    let tasks: Vec<String> = quorate_runtime::tasks::recent_panics()
         .into_iter()
         .map(|task| {
             format!(

@@ -110,7 +110,7 @@ fn answered(
     serve: impl Future<Output = Status> + Send + 'static,
 ) -> WatchAnswers {
     let (end, ended) = oneshot::channel();
-    tokio::spawn(quorate_tasks::run_once("etcd-watch", async move {
+    tokio::spawn(quorate_runtime::tasks::run_once("etcd-watch", async move {
         // The caller may have gone.
         let _ = end.send(serve.await);
     }));

@@ -84,7 +84,7 @@ impl Memory {
         while calls.try_join_next().is_some() {}
         if calls.len() < CALLS_MAX {
             calls.spawn(async move {
-                quorate_tasks::run_once("flush-call", call).await;
+                quorate_runtime::tasks::run_once("flush-call", call).await;
             });
         }
     }

@@ -1,7 +1,7 @@
 //! How metrics name a collection, and how many collections have metrics.
 
 use quorate_meta::CollectionId;
-use quorate_metrics::{Label, SharedString};
+use quorate_runtime::metrics::{Label, SharedString};
 
 /// Most collections that have metrics of their own. The others are published as a sum.
 pub(super) const TOLD_MAX: usize = 100;

@@ -9,7 +9,9 @@ use quorate_meta::DataNodeId;
 use quorate_meta::model::DataNode;
 use quorate_meta::model::compaction::{KINDS, kind_name, state_name};
 use quorate_meta::pb::CompactionState;
-use quorate_metrics::{Declared, Gauge, Label, Metric, Publisher, declare, with_local_recorder};
+use quorate_runtime::metrics::{
+    Declared, Gauge, Label, Metric, Publisher, declare, with_local_recorder,
+};
 
 use super::{COMPACTION_TYPE, collections, declared, etcd};
 use crate::coordinator::Coordinator;

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use quorate_meta::model::index::build_state_name;
 use quorate_meta::state::tally::{BUILDS, DROPPED, SHOWN, Tally};
 use quorate_meta::{CollectionId, SegmentId};
-use quorate_metrics::{Gauge, Label, Metric, Publisher, declare};
+use quorate_runtime::metrics::{Gauge, Label, Metric, Publisher, declare};
 
 use super::by_collection::{ID, NAME, Named, TOLD_MAX, others};
 use super::garbage::Garbage;

@@ -1,6 +1,6 @@
 //! The keys behind etcd's API, and who uses them.
 
-use quorate_metrics::{Counter, Gauge, Label, Metric, Publisher, declare};
+use quorate_runtime::metrics::{Counter, Gauge, Label, Metric, Publisher, declare};
 
 use crate::coordinator::Coordinator;
 

@@ -11,7 +11,7 @@ use metrics_exporter_prometheus::formatting::{
 use parking_lot::Mutex;
 use quorate_meta::model::SegmentState;
 use quorate_meta::{CollectionId, SegmentId, State};
-use quorate_metrics::{Buckets, Declared, Histogram, Metric, Publisher, declare};
+use quorate_runtime::metrics::{Buckets, Declared, Histogram, Metric, Publisher, declare};
 use tokio::time::Instant;
 
 use super::by_collection::{ID, NAME, Named, TOLD_MAX, others};

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use quorate_meta::model::Segment;
 use quorate_meta::plan::gc::{GcWait, may_delete};
 use quorate_meta::{State, Ts};
-use quorate_metrics::{Gauge, Label, Metric, Publisher, declare};
+use quorate_runtime::metrics::{Gauge, Label, Metric, Publisher, declare};
 
 use crate::loops::gc::GcPolicies;
 

@@ -269,7 +269,7 @@ async fn seal_all(
         scope.ticked.wake();
         Ok(())
     };
-    match tokio::spawn(quorate_tasks::run_once("flush", seal)).await {
+    match tokio::spawn(quorate_runtime::tasks::run_once("flush", seal)).await {
         Ok(Some(sealed)) => sealed,
         _ => Err(CoordError::Internal(
             "the flush broke off; see the replica's log".into(),

@@ -72,10 +72,13 @@ impl Coordinator {
             cursor: cursor.unwrap_or_default(),
             is_listing: false,
         };
-        tokio::spawn(quorate_tasks::run_once("handoff-watch", async move {
-            let _held = permit;
-            let Err(Ended) = follower.follow(cursor.is_none().then_some(reason)).await;
-        }));
+        tokio::spawn(quorate_runtime::tasks::run_once(
+            "handoff-watch",
+            async move {
+                let _held = permit;
+                let Err(Ended) = follower.follow(cursor.is_none().then_some(reason)).await;
+            },
+        ));
         Ok(ReceiverStream::new(receiver).boxed())
     }
 

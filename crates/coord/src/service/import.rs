@@ -86,7 +86,7 @@ impl Coordinator {
             ..request
         };
         let stopping = self.stopping().clone();
-        tokio::spawn(quorate_tasks::run_once("import", async move {
+        tokio::spawn(quorate_runtime::tasks::run_once("import", async move {
             let _held = place;
             let imported = tokio::select! {
                 () = stopping.cancelled() => return,

@@ -96,27 +96,32 @@ pub(crate) fn in_time<T: Send + 'static>(
     mut messages: BoxStream<'static, std::result::Result<T, Status>>,
 ) -> BoxStream<'static, std::result::Result<T, Status>> {
     let (sender, receiver) = mpsc::channel(AHEAD);
-    tokio::spawn(quorate_tasks::run_once("snapshot-read", async move {
-        loop {
-            let message = tokio::select! {
-                message = messages.next() => message,
-                // The reader has gone.
-                () = sender.closed() => None,
-            };
-            let Some(message) = message else {
-                return;
-            };
-            match tokio::time::timeout(STALL_TIMEOUT, sender.send(message)).await {
-                Ok(Ok(())) => {}
-                // The reader has gone.
-                Ok(Err(_)) => return,
-                Err(_) => {
-                    tracing::warn!("whoever saves a snapshot takes nothing any more; giving it up");
+    tokio::spawn(quorate_runtime::tasks::run_once(
+        "snapshot-read",
+        async move {
+            loop {
+                let message = tokio::select! {
+                    message = messages.next() => message,
+                    // The reader has gone.
+                    () = sender.closed() => None,
+                };
+                let Some(message) = message else {
                     return;
+                };
+                match tokio::time::timeout(STALL_TIMEOUT, sender.send(message)).await {
+                    Ok(Ok(())) => {}
+                    // The reader has gone.
+                    Ok(Err(_)) => return,
+                    Err(_) => {
+                        tracing::warn!(
+                            "whoever saves a snapshot takes nothing any more; giving it up"
+                        );
+                        return;
+                    }
                 }
             }
-        }
-    }));
+        },
+    ));
     // Otherwise all that is ready would be sent at once, on a thread that writes need, too.
     let one_by_one = |message| async {
         tokio::task::yield_now().await;

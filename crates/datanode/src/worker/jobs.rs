@@ -211,7 +211,7 @@ impl<R: JobReport> JobTable<R> {
         self.tasks.spawn(async move {
             tracing::info!(id, attempt, "{} taken on", R::JOB);
             // A job that panics must not be reported as running for ever.
-            let work = quorate_tasks::run_once(R::TASK, work);
+            let work = quorate_runtime::tasks::run_once(R::TASK, work);
             let outcome = tokio::select! {
                 biased;
                 () = over.cancelled() => {

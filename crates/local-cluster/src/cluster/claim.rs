@@ -21,7 +21,7 @@ pub(super) async fn take(folder: &Path) -> Option<File> {
     let mut is_told = false;
     while is_in_use(&folder.join("logs")) && Instant::now() < deadline {
         if !is_told {
-            quorate_stderr::tell!(
+            quorate_runtime::stderr::tell!(
                 "waiting for the processes of an earlier start in {} …",
                 folder.display()
             );

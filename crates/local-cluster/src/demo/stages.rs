@@ -95,7 +95,7 @@ impl Demo {
             bytes,
             took_ms: u64::try_from(took.as_millis()).unwrap_or(u64::MAX),
         };
-        quorate_stderr::tell!("{:>6} ms  {}: {}", stage.took_ms, stage.stage, stage.what);
+        quorate_runtime::stderr::tell!("{:>6} ms  {}: {}", stage.took_ms, stage.stage, stage.what);
         self.stages.push(stage);
     }
 
@@ -161,7 +161,9 @@ impl Demo {
             killed.elapsed(),
         );
 
-        quorate_stderr::tell!("           its channels move when its lease of 5 s has ended …");
+        quorate_runtime::stderr::tell!(
+            "           its channels move when its lease of 5 s has ended …"
+        );
         let ingested = ingest.await??;
         let seen = ingested.progress.clone();
         self.note(

@@ -55,7 +55,7 @@ pub(super) async fn selftest(demo: &Demo) -> Result<Tampered> {
     let target = find(demo.client(), &store).await?;
 
     let key = alter(&store, &target).await?;
-    quorate_stderr::tell!("           altered row {key:?}, field {}", target.field);
+    quorate_runtime::stderr::tell!("           altered row {key:?}, field {}", target.field);
     let report = demo.compare().await?;
     let row_named = names_row(&report, &key, &target.field);
     let row_problems = problems_of(&report);
@@ -63,15 +63,15 @@ pub(super) async fn selftest(demo: &Demo) -> Result<Tampered> {
 
     store.delete(&target.values.path).await?;
     let path = target.values.path.to_string();
-    quorate_stderr::tell!("           deleted object {path}");
+    quorate_runtime::stderr::tell!("           deleted object {path}");
     let report = demo.compare().await?;
     let object_problems = problems_of(&report);
     let object_named = !report.ok() && object_problems.iter().any(|p| p.contains(&path));
 
     let orphan = put_orphan(&store, &target).await?;
-    quorate_stderr::tell!("           put orphan {orphan}");
+    quorate_runtime::stderr::tell!("           put orphan {orphan}");
     let index_file = remove_index_file(Path::new(&demo.object_store()))?;
-    quorate_stderr::tell!("           deleted index file {index_file}");
+    quorate_runtime::stderr::tell!("           deleted index file {index_file}");
     let inventory = demo.take_inventory().await?;
     let search_problem = match demo.recall().await {
         Ok(_) => "the search found everything".to_owned(),

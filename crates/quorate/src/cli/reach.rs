@@ -89,6 +89,6 @@ pub(super) fn warn_of_idle_options(matches: &ArgMatches) {
             }
             _ => "",
         };
-        quorate_stderr::tell!("warning: {option} has no effect on this command{way_out}");
+        quorate_runtime::stderr::tell!("warning: {option} has no effect on this command{way_out}");
     }
 }

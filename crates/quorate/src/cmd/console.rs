@@ -107,7 +107,7 @@ pub(crate) async fn run(
             text,
         )?
         .print_line(output)?;
-        quorate_stderr::tell!("it is there until Ctrl-C");
+        quorate_runtime::stderr::tell!("it is there until Ctrl-C");
         std::future::pending::<Result<(), CliError>>().await
     };
     let ended = async {

@@ -173,7 +173,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<CommandAnswer, 
             return Err(CliError::failed(anyhow::anyhow!("the data node ended by itself"))
                 .hint("its log says why"));
         }
-        reason = quorate_tasks::wait_for_lost_task() => return Err(CliError::failed(anyhow::Error::msg(reason))),
+        reason = quorate_runtime::tasks::wait_for_lost_task() => return Err(CliError::failed(anyhow::Error::msg(reason))),
         () = stop.cancelled() => {}
     }
     node.stop().await;

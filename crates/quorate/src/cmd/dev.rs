@@ -70,12 +70,12 @@ pub(crate) async fn run(args: Args, output: OutputFormat) -> Result<CommandAnswe
         restart: args.restart,
         ..defaults
     };
-    quorate_stderr::tell!("starting a cluster in {} …", args.data_dir.display());
+    quorate_runtime::stderr::tell!("starting a cluster in {} …", args.data_dir.display());
     let mut cluster = tokio::select! {
         cluster = Cluster::start(options) => cluster?,
         // Dropping a cluster that is starting ends its processes.
         () = stop.cancelled() => {
-            quorate_stderr::tell!("stopped before the cluster was up");
+            quorate_runtime::stderr::tell!("stopped before the cluster was up");
             return Ok(CommandAnswer::silent());
         }
     };
@@ -83,7 +83,7 @@ pub(crate) async fn run(args: Args, output: OutputFormat) -> Result<CommandAnswe
     tokio::select! {
         raised = cluster.wait_for_features(FEATURES_TIMEOUT) => {
             if let Err(problem) = raised {
-                quorate_stderr::tell!("{problem:#}");
+                quorate_runtime::stderr::tell!("{problem:#}");
             }
         }
         () = stop.cancelled() => {}
@@ -92,12 +92,14 @@ pub(crate) async fn run(args: Args, output: OutputFormat) -> Result<CommandAnswe
     while !stop.is_cancelled() {
         for event in cluster.watch() {
             match event {
-                Event::Ended { name, status } => quorate_stderr::tell!("{name} ended: {status}"),
+                Event::Ended { name, status } => {
+                    quorate_runtime::stderr::tell!("{name} ended: {status}")
+                }
                 Event::Restarted { name, pid } => {
-                    quorate_stderr::tell!("{name} runs again as process {pid}")
+                    quorate_runtime::stderr::tell!("{name} runs again as process {pid}")
                 }
                 Event::Failed { name, error } => {
-                    quorate_stderr::tell!("{name} cannot be started again: {error}");
+                    quorate_runtime::stderr::tell!("{name} cannot be started again: {error}");
                 }
             }
         }
@@ -106,9 +108,9 @@ pub(crate) async fn run(args: Args, output: OutputFormat) -> Result<CommandAnswe
             () = stop.cancelled() => {}
         }
     }
-    quorate_stderr::tell!("stopping …");
+    quorate_runtime::stderr::tell!("stopping …");
     cluster.stop().await;
-    quorate_stderr::tell!("stopped");
+    quorate_runtime::stderr::tell!("stopped");
     Ok(CommandAnswer::silent())
 }
 

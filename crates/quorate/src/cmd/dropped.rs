@@ -63,7 +63,7 @@ pub(super) async fn confirm(
             return Err(CliError::from(error).hint("--yes drops without a question"));
         }
     };
-    quorate_stderr::tell!("{}", question(&dropped));
+    quorate_runtime::stderr::tell!("{}", question(&dropped));
     let answer = tokio::task::spawn_blocking(|| {
         let mut answer = String::new();
         std::io::stdin().read_line(&mut answer).map(|_| answer)

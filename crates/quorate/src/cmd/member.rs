@@ -268,11 +268,11 @@ async fn promote_when_caught_up(
             Err(error) => {
                 let reason = error.to_string();
                 if Instant::now() >= deadline {
-                    quorate_stderr::tell!("{reason}");
+                    quorate_runtime::stderr::tell!("{reason}");
                     return Ok(false);
                 }
                 if reason != last {
-                    quorate_stderr::tell!("{reason}");
+                    quorate_runtime::stderr::tell!("{reason}");
                     last = reason;
                 }
             }

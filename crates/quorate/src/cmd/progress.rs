@@ -43,7 +43,7 @@ impl Progress {
             bar.set_position(done);
         } else if self.told.elapsed() >= LINE_INTERVAL {
             self.told = Instant::now();
-            quorate_stderr::tell!("{}: {done} of about {total} {}", self.doing, self.unit);
+            quorate_runtime::stderr::tell!("{}: {done} of about {total} {}", self.doing, self.unit);
         }
     }
 }

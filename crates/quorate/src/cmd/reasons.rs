@@ -113,7 +113,7 @@ pub(super) async fn fetch_reasons(
         Err(error) if error.refusal() == Some(tonic::Code::Unimplemented) => Ok(None),
         // The rest of the answer may come from a replica that has lost its leader.
         Err(error) if error.refusal().is_none() => {
-            quorate_stderr::tell!("warning: nobody says what it waits for: {error}");
+            quorate_runtime::stderr::tell!("warning: nobody says what it waits for: {error}");
             Ok(None)
         }
         Err(error) => Err(error.into()),

@@ -113,7 +113,7 @@ async fn create(client: &Client, request: CreateTokenRequest) -> Result<CommandA
         );
     }
     // On stderr, so that stdout has the secret alone.
-    quorate_stderr::tell!(
+    quorate_runtime::stderr::tell!(
         "token {} for a {}, good until {}; it is not shown again",
         view.name,
         view.role,

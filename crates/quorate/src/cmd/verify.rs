@@ -118,7 +118,7 @@ async fn show_progress(mut progress: watch::Receiver<VerifyProgress>) {
                 return;
             }
             let now = progress.borrow().clone();
-            quorate_stderr::tell!(
+            quorate_runtime::stderr::tell!(
                 "read {} rows in {} of {} objects",
                 now.rows_read,
                 now.objects_read,

@@ -32,7 +32,7 @@ impl WaitDeadline {
             return false;
         }
         if waited >= self.notice {
-            quorate_stderr::tell!("{} after {:.0} s …", standing(), waited.as_secs_f64());
+            quorate_runtime::stderr::tell!("{} after {:.0} s …", standing(), waited.as_secs_f64());
             self.notice += NOTICE_INTERVAL;
         }
         tokio::time::sleep(POLL_INTERVAL).await;

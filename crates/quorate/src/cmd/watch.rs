@@ -182,7 +182,7 @@ impl Reader {
             if let Some(Event::Pulse(pulse)) = &message.event {
                 if pulse.leaderless_ms > 0 {
                     let problem = format!("{endpoint} knows no leader, and so of no changes");
-                    quorate_stderr::tell!("warning: {problem}");
+                    quorate_runtime::stderr::tell!("warning: {problem}");
                     return Err(Status::unavailable(problem).into());
                 }
                 continue;

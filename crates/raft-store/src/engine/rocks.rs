@@ -336,7 +336,7 @@ struct RocksEngine {
 
 impl RocksEngine {
     fn spawn(&self, name: &'static str, work: impl FnOnce() + Send + 'static) -> io::Result<()> {
-        let work = move || quorate_tasks::once_thread(name, work);
+        let work = move || quorate_runtime::tasks::once_thread(name, work);
         let handle = thread::Builder::new().name(name.into()).spawn(work)?;
         let mut threads = self.threads.lock().unwrap_or_else(PoisonError::into_inner);
         threads.retain(|thread| !thread.is_finished());

@@ -169,7 +169,9 @@ impl LogWriter {
             WriterMode::Thread => thread::Builder::new()
                 .name("raft-log".into())
                 .spawn(move || {
-                    quorate_tasks::essential_thread("raft-log", || block_on(self.run(None)));
+                    quorate_runtime::tasks::essential_thread("raft-log", || {
+                        block_on(self.run(None))
+                    });
                 })
                 .map(Some),
             WriterMode::Task { sync_latency } => {

@@ -50,7 +50,7 @@ pub(super) fn run_low_priority(name: &'static str, work: impl FnOnce() + Send + 
     let work = move || {
         lower_thread_priority();
         // Whoever waits for the work finds that it was given up.
-        quorate_tasks::once_thread(name, work);
+        quorate_runtime::tasks::once_thread(name, work);
     };
     tokio::task::spawn_blocking(move || {
         let thread = thread::Builder::new().name(name.into()).spawn(work);

@@ -81,10 +81,13 @@ impl Consensus {
         // openraft's voters grant no vote for this long after the last message of a leader.
         let quiet = start.settings.election_max;
         let delayed = raft.clone();
-        tokio::spawn(quorate_tasks::run_essential("election-delay", async move {
-            tokio::time::sleep(quiet).await;
-            delayed.runtime_config().elect(true);
-        }));
+        tokio::spawn(quorate_runtime::tasks::run_essential(
+            "election-delay",
+            async move {
+                tokio::time::sleep(quiet).await;
+                delayed.runtime_config().elect(true);
+            },
+        ));
         Ok(Self {
             raft,
             store,

@@ -58,7 +58,7 @@ impl RelayLink {
         let own = link.clone();
         tokio::spawn(async move {
             // Waiting calls end even if the task panics.
-            let end = quorate_tasks::run_once("relay", own.clone().run(channel)).await;
+            let end = quorate_runtime::tasks::run_once("relay", own.clone().run(channel)).await;
             let lost = || Status::unavailable("the connection to the leader broke");
             own.end(&end.unwrap_or_else(lost));
         });

@@ -199,7 +199,7 @@ pub fn incoming_within(
     let (ready, connections) = mpsc::channel(READY_MAX);
     tokio::spawn(async move {
         let accept = || accept(&listener, tls.clone(), port, &places, ready.clone());
-        quorate_tasks::run_restarting("accept", accept).await;
+        quorate_runtime::tasks::run_restarting("accept", accept).await;
     });
     ReceiverStream::new(connections)
 }

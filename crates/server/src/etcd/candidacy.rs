@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_coord::etcd::EtcdError;
 use quorate_etcd::{Candidate, enter};
-use quorate_tasks::run_once;
+use quorate_runtime::tasks::run_once;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 use tonic::Status;

@@ -21,7 +21,7 @@ use quorate_rpc::{
     BudgetLayer, Call, CallBudget, ConnectionSeats, ForwardLayer, SeatLayer, StreamLayer,
     serve_port,
 };
-use quorate_tasks::run_restarting;
+use quorate_runtime::tasks::run_restarting;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;

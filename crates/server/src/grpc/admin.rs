@@ -405,7 +405,7 @@ impl Admin for Services {
         Ok(Response::new(admin::DiagnoseResponse {
             settings,
             metrics: metrics.map_err(|error| Status::internal(error.to_string()))?,
-            log: String::from_utf8_lossy(&quorate_stderr::recent()).into_owned(),
+            log: String::from_utf8_lossy(&quorate_runtime::stderr::recent()).into_owned(),
         }))
     }
 

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use quorate_coord::alarm::Alarm;
-use quorate_health::ProbeReport;
+use quorate_rpc::health::ProbeReport;
 
 /// How long after its start a replica may look for the leader before that counts as a fault.
 const START: Duration = Duration::from_secs(5);

@@ -33,7 +33,7 @@ pub(super) async fn watch(host: &Arc<Host>, replica: &Arc<Replica>) -> Infallibl
             probed = Instant::now();
             let log = replica.log().clone();
             // A failure stops the log, and with it the member.
-            tokio::spawn(quorate_tasks::run_once("disk-probe", async move {
+            tokio::spawn(quorate_runtime::tasks::run_once("disk-probe", async move {
                 log.probe().await
             }));
         }
@@ -54,7 +54,7 @@ pub(super) async fn watch(host: &Arc<Host>, replica: &Arc<Replica>) -> Infallibl
         });
         if let Some(successor) = duty.hand_over.filter(|_| is_due) {
             let way = make_way(host.clone(), replica.clone(), successor);
-            let running = tokio::spawn(quorate_tasks::run_once("hand-over", way));
+            let running = tokio::spawn(quorate_runtime::tasks::run_once("hand-over", way));
             hand_over = Some((Instant::now(), running));
         }
     }

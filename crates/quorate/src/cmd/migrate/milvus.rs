@@ -71,7 +71,7 @@ pub(super) async fn run(context: &Context, args: Args) -> Result<CommandAnswer, 
         if progress.step() == MilvusMoveStep::Done {
             break progress;
         }
-        quorate_stderr::tell!("{} …", standing(&progress));
+        quorate_runtime::stderr::tell!("{} …", standing(&progress));
         request.progress = Some(progress);
     };
     let view = MoveView {

@@ -79,7 +79,7 @@ impl Mirror {
         let mut compared = self.compare("copying").await?;
         if !until_equal {
             self.stage.complete();
-            quorate_stderr::tell!(
+            quorate_runtime::stderr::tell!(
                 "{} keys are copied, and changes follow at once; stop all that writes to the source, then press \
                  Ctrl-C to move over",
                 compared.keys
@@ -88,7 +88,7 @@ impl Mirror {
         let mut different = 0;
         loop {
             let Some(revision) = self.follow(compared.revision, move_over).await? else {
-                quorate_stderr::tell!(
+                quorate_runtime::stderr::tell!(
                     "a change cannot be passed on by itself: all keys are compared again"
                 );
                 compared = self.compare("comparing").await?;
@@ -105,7 +105,9 @@ impl Mirror {
                     return Err(never_equal());
                 }
                 let changed = compared.changed;
-                quorate_stderr::tell!("{changed} keys were different, and are copied again");
+                quorate_runtime::stderr::tell!(
+                    "{changed} keys were different, and are copied again"
+                );
                 continue;
             }
             let leases = self.source.leases().await.map_err(refused)?;
@@ -129,7 +131,7 @@ impl Mirror {
             if let Some(compared) = self.compare_at(head.revision, keys, doing).await? {
                 return Ok(compared);
             }
-            quorate_stderr::tell!(
+            quorate_runtime::stderr::tell!(
                 "revision {} is compacted at the source: on with a newer one",
                 head.revision
             );
@@ -169,7 +171,7 @@ impl Mirror {
                         return Ok(Some(revision));
                     }
                     if head.revision != told_revision && told.elapsed() >= TELL {
-                        quorate_stderr::tell!("{}", progress_of(revision, head.revision, move_over));
+                        quorate_runtime::stderr::tell!("{}", progress_of(revision, head.revision, move_over));
                         (told_revision, told) = (head.revision, Instant::now());
                     }
                     continue;

@@ -53,7 +53,7 @@ impl Stage {
                 return Ok(());
             }
             self.move_over.cancel();
-            quorate_stderr::tell!(
+            quorate_runtime::stderr::tell!(
                 "moving over when nothing was written to the source for {} s; another Ctrl-C ends the command \
                  without that",
                 QUIET.as_secs()

@@ -64,7 +64,7 @@ pub(super) async fn run(context: &Context, args: Args) -> Result<CommandAnswer, 
     let view = SnapshotView::new(target.place(), bytes, &receiver.finish()?, None);
     let text = format!("saved from {replica}\n\n{}", view.text());
     if matches!(target, Target::Stdout) {
-        quorate_stderr::tell!("{text}");
+        quorate_runtime::stderr::tell!("{text}");
         return Ok(CommandAnswer::silent());
     }
     CommandAnswer::new(&view, text)

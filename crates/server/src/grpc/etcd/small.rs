@@ -7,7 +7,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use prost::Message;
 use quorate_etcd::{KeyBounds, api, may_answer_long, only_reads};
 use quorate_rpc::proto::etcd::kv_server::Kv;
-use quorate_tasks::run_once;
+use quorate_runtime::tasks::run_once;
 use tonic::{Request, Status};
 
 use super::deletes_ranges;

@@ -1,0 +1,5 @@
+//! What every Quorate process needs: declared metrics, supervised background tasks, and a log that never blocks.
+
+pub mod metrics;
+pub mod stderr;
+pub mod tasks;

@@ -1,0 +1,312 @@
+//! The most that a coordinator is asked to manage: many channels that all tick each second, many data nodes, many
+//! segments, many compactions at a time.
+//!
+//! The replicas are real processes. The data nodes are stand-ins in this process, which answer at once: they register,
+//! watch channels, send heartbeats and time ticks, and report plausible results of flushes and compactions. `GOALS`
+//! says what must be reached.
+
+mod cold;
+mod compaction;
+mod fleet;
+mod life;
+mod load;
+mod stand_in;
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use futures::future::LocalBoxFuture;
+use quorate_local_cluster::cluster::{self, Cluster, Process};
+use quorate_local_cluster::usage::{cpu_time, cpus};
+use quorate_rpc::{Client, ClientOptions};
+use serde::Serialize;
+use tokio::net::TcpListener;
+use tokio::task::JoinSet;
+use tokio::time::Instant;
+
+use super::callers;
+use super::paced::Paced;
+use fleet::Fleet;
+use load::{Echo, Reader, Writer};
+use stand_in::StandIn;
+
+const REPLICAS: usize = 3;
+/// Connections that writers and readers are spread over.
+const CONNECTIONS: usize = 8;
+/// Writers, and so the most of their calls in flight. Each calls once a second. With fewer of them, a slow call would
+/// delay its writer's next one, which would count as latency of the coordinator.
+const WRITERS: usize = 500;
+/// Calls for segments a second, over all writers.
+const ASSIGNS: u32 = 500;
+/// Readers that wait for their answers.
+const READERS: usize = 64;
+
+/// The goals, at the sizes of [`Options::default`].
+const GOALS: Goals = Goals {
+    assigned_s: 10.0,
+    dispatch_p99_ms: 100.0,
+    assign_p50_ms: 5.0,
+    assign_p99_ms: 20.0,
+    reads_per_s: 10_000.0,
+};
+
+/// Upper limits; for reads the lower limit.
+#[derive(Clone, Copy, Debug, Serialize)]
+pub struct Goals {
+    /// Until all channels have data nodes.
+    pub assigned_s: f64,
+    /// From a time tick to the flush it makes possible.
+    pub dispatch_p99_ms: f64,
+    /// AssignSegmentID, half of the calls.
+    pub assign_p50_ms: f64,
+    /// AssignSegmentID, all but the slowest hundredth.
+    pub assign_p99_ms: f64,
+    /// Reads of metadata.
+    pub reads_per_s: f64,
+}
+
+/// Sizes of the cluster.
+#[derive(Clone, Copy, Debug)]
+pub struct Options {
+    /// Collections.
+    pub collections: usize,
+    /// Channels, spread over the collections.
+    pub channels: usize,
+    /// Data nodes.
+    pub nodes: usize,
+    /// Flushed segments, spread over the channels.
+    pub segments: usize,
+    /// How long each measurement takes, in seconds.
+    pub seconds: u64,
+}
+
+impl Default for Options {
+    fn default() -> Self {
+        Self {
+            collections: 1000,
+            channels: 10_000,
+            nodes: 1000,
+            segments: 1_000_000,
+            seconds: 30,
+        }
+    }
+}
+
+/// The whole measurement.
+#[derive(Debug, Serialize)]
+pub struct Report {
+    /// Number of replicas.
+    pub replicas: usize,
+    /// CPUs that replicas, data nodes and callers share.
+    pub cpus: usize,
+    /// Collections there were.
+    pub collections: usize,
+    /// Their channels.
+    pub channels: usize,
+    /// Data nodes.
+    pub nodes: usize,
+    /// Flushed segments at the beginning.
+    pub segments: usize,
+    /// How long each measurement took.
+    pub seconds: u64,
+    /// What is asked for.
+    pub goals: Goals,
+    /// From the first WatchChannels call of the cold cluster until a data node had each channel.
+    pub assigned_s: f64,
+    /// CPU time with nothing but heartbeats.
+    pub resting: Processor,
+    /// CPU time while all channels tick, without other calls.
+    pub ticking: Processor,
+    /// Time ticks of single channels that were accepted in a second.
+    pub ticks_per_s: f64,
+    /// Processor time of the leader for one such tick, in microseconds.
+    pub tick_us: f64,
+    /// Results while all channels tick, segments are flushed and compacted, and writers ask for others.
+    pub work: Work,
+    /// GetSegmentInfo calls a second, with 64 in flight.
+    pub reads_per_s: f64,
+    /// The same of a gRPC server that only answers.
+    pub echoes_per_s: f64,
+    /// `reads_per_s` as a part of `echoes_per_s`.
+    pub reads_ratio: f64,
+    /// Calls of data nodes that failed; each was logged.
+    pub failed: u64,
+    /// Whether one replica led all the time. Otherwise the figures are those of a cluster that lost its leader.
+    pub one_leader: bool,
+}
+
+/// CPU time that the leader needs.
+#[derive(Clone, Copy, Debug, Serialize)]
+pub struct Processor {
+    /// Milliseconds on a CPU in a second.
+    pub leader_ms_per_s: f64,
+}
+
+/// What was done while everything ticked.
+#[derive(Debug, Serialize)]
+pub struct Work {
+    /// What the leader needed for it.
+    pub processor: Processor,
+    /// Flushes that a time tick made possible.
+    pub flushes: u64,
+    /// From that time tick to the FlushSegments call, half of them.
+    pub dispatch_p50_ms: f64,
+    /// All but the slowest hundredth.
+    pub dispatch_p99_ms: f64,
+    /// AssignSegmentID calls.
+    pub assigns: u64,
+    /// What half of them took at most.
+    pub assign_p50_ms: f64,
+    /// What all but the slowest hundredth took at most.
+    pub assign_p99_ms: f64,
+    /// Compactions that data nodes were given.
+    pub compactions: u64,
+    /// The most they had at a time.
+    pub compactions_max: usize,
+}
+
+/// Measures a cluster that is started for it.
+///
+/// Boxed, or every crate that calls it would compile all of it again.
+///
+/// # Errors
+/// It does not start, refuses something, or takes much too long.
+pub fn run(options: &Options) -> LocalBoxFuture<'_, Result<Report>> {
+    Box::pin(load_and_measure(options))
+}
+
+async fn load_and_measure(options: &Options) -> Result<Report> {
+    quorate_runtime::stderr::tell!("starting {REPLICAS} replicas …");
+    let cluster = Cluster::start(cluster::Options::new(REPLICAS, 0)).await?;
+    // All stand-ins end with these tasks.
+    let mut tasks = JoinSet::new();
+    let measured = measure(&cluster, options, &mut tasks).await;
+    tasks.shutdown().await;
+    cluster.stop().await;
+    measured
+}
+
+async fn measure(cluster: &Cluster, options: &Options, tasks: &mut JoinSet<()>) -> Result<Report> {
+    let clients: Vec<Client> = (0..CONNECTIONS)
+        .map(|_| Client::new(cluster.endpoints(), ClientOptions::default()))
+        .collect::<Result<_, _>>()?;
+    let client = &clients[0];
+    let collections = cold::collections(client, options.collections, options.channels).await?;
+    let fleet = Arc::new(Fleet::new(&collections)?);
+    quorate_runtime::stderr::tell!("starting {} data nodes …", options.nodes);
+    let nodes = cold::data_nodes(cluster, &fleet, options.nodes, tasks).await?;
+    quorate_runtime::stderr::tell!("assigning {} channels …", options.channels);
+    let assigned = cold::assign(client, &fleet).await?;
+    quorate_runtime::stderr::tell!("filling up to {} segments …", options.segments);
+    cold::fill(&nodes, &fleet, options.segments).await?;
+    tasks.spawn(cold::keep_time(client.clone(), fleet.clone()));
+
+    let (index, leader) = cluster.wait_for_leader().await?;
+    let pid = cluster.replicas().nth(index).and_then(Process::pid);
+    let pid = pid.context("the leader has ended")?;
+    let time = Duration::from_secs(options.seconds);
+    quorate_runtime::stderr::tell!("measuring heartbeats …");
+    let resting = processor(pid, time).await;
+    quorate_runtime::stderr::tell!("measuring time ticks …");
+    fleet.ticks.store(true, Ordering::Relaxed);
+    // Each data node has sent one then.
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    let before = fleet.counts.ticks.load(Ordering::Relaxed);
+    let ticking = processor(pid, time).await;
+    let ticks = fleet.counts.ticks.load(Ordering::Relaxed) - before;
+    let ticks_per_s = ticks as f64 / time.as_secs_f64();
+    quorate_runtime::stderr::tell!("measuring flushes, compactions and calls for segments …");
+    let work = work(&fleet, &clients, pid, time).await?;
+    fleet.ticks.store(false, Ordering::Relaxed);
+    quorate_runtime::stderr::tell!("measuring reads …");
+    let (reads_per_s, echoes_per_s) = reads(cluster, &fleet, &clients, time, tasks).await?;
+    let (_, last) = cluster.wait_for_leader().await?;
+    let more_ms = ticking.leader_ms_per_s - resting.leader_ms_per_s;
+    Ok(Report {
+        replicas: REPLICAS,
+        cpus: cpus(),
+        collections: options.collections,
+        channels: options.channels,
+        nodes: options.nodes,
+        segments: options.segments,
+        seconds: options.seconds,
+        goals: GOALS,
+        assigned_s: assigned.as_secs_f64(),
+        resting,
+        ticking,
+        ticks_per_s,
+        tick_us: more_ms.max(0.0) * 1000.0 / ticks_per_s.max(1.0),
+        work,
+        reads_per_s,
+        echoes_per_s,
+        reads_ratio: reads_per_s / echoes_per_s.max(1.0),
+        failed: fleet.counts.failed.load(Ordering::Relaxed),
+        one_leader: last.term == leader.term,
+    })
+}
+
+/// CPU time that a process needs, measured for `time`.
+async fn processor(pid: u32, time: Duration) -> Processor {
+    let (before, started) = (cpu_time(&[pid]), Instant::now());
+    tokio::time::sleep(time).await;
+    let used = cpu_time(&[pid]).saturating_sub(before);
+    Processor {
+        leader_ms_per_s: used.as_secs_f64() * 1000.0 / started.elapsed().as_secs_f64(),
+    }
+}
+
+async fn work(fleet: &Arc<Fleet>, clients: &[Client], pid: u32, time: Duration) -> Result<Work> {
+    let next = Arc::new(AtomicUsize::new(0));
+    let writers = clients.iter().cycle().take(WRITERS).map(|client| Writer {
+        fleet: fleet.clone(),
+        client: client.clone(),
+        next: next.clone(),
+    });
+    let writers = Paced::start(writers.collect(), ASSIGNS);
+    fleet.fills.store(true, Ordering::Relaxed);
+    let processor = processor(pid, time).await;
+    fleet.fills.store(false, Ordering::Relaxed);
+    let assigns = writers.stop().await?;
+    // Flushes in flight must end before reads are measured.
+    fleet.flushes.close();
+    fleet.flushes.wait().await;
+    let dispatches = fleet.dispatches()?;
+    Ok(Work {
+        processor,
+        flushes: dispatches.count(),
+        dispatch_p50_ms: dispatches.ms(0.50),
+        dispatch_p99_ms: dispatches.ms(0.99),
+        assigns: assigns.count(),
+        assign_p50_ms: assigns.ms(0.50),
+        assign_p99_ms: assigns.ms(0.99),
+        compactions: fleet.counts.compactions.load(Ordering::Relaxed),
+        compactions_max: fleet.compactions_max(),
+    })
+}
+
+/// Reads a second, and calls a second to a server that only answers.
+async fn reads(
+    cluster: &Cluster,
+    fleet: &Arc<Fleet>,
+    clients: &[Client],
+    time: Duration,
+    tasks: &mut JoinSet<()>,
+) -> Result<(f64, f64)> {
+    let listener = TcpListener::bind((cluster.address(), 0)).await?;
+    let address = listener.local_addr()?.to_string();
+    let server = Arc::new(StandIn::new(fleet.clone(), clients[0].clone()));
+    tasks.spawn(server.serve(listener));
+    let echoing: Vec<Client> = (0..CONNECTIONS)
+        .map(|_| Client::new([address.clone()], ClientOptions::default()))
+        .collect::<Result<_, _>>()?;
+    let readers = clients.iter().cycle().take(READERS).map(|client| Reader {
+        fleet: fleet.clone(),
+        client: client.clone(),
+    });
+    let reads = callers::measure(readers, &[], time).await?;
+    let echoes = echoing.iter().cycle().take(READERS).cloned().map(Echo);
+    let echoes = callers::measure(echoes, &[], time).await?;
+    Ok((reads.calls_per_s, echoes.calls_per_s))
+}

@@ -1,0 +1,240 @@
+//! Compares etcd's API of Quorate's replicas with a cluster of etcd, on the same machine, in turns.
+//!
+//! Both are clusters of three processes on loopback, without TLS, with their data in folders side by
+//! side. The clients are the same code, too, and share the CPUs with the servers.
+
+mod cluster;
+pub mod deletions;
+pub mod keys;
+mod load;
+mod member;
+mod watchers;
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use anyhow::Result;
+use futures::future::LocalBoxFuture;
+use quorate_local_cluster::cluster::{Cluster, Options as ClusterOptions};
+use quorate_local_cluster::usage::{cpus, load_average};
+use serde::Serialize;
+
+use super::callers::Called;
+use super::median;
+use cluster::Etcd;
+pub use load::Call;
+pub(super) use load::Target;
+
+/// How long a cluster may take until it accepts writes.
+const START_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// What is started for a measurement.
+#[derive(Clone, Debug)]
+pub struct Clusters {
+    /// The `etcd` binary.
+    pub etcd: PathBuf,
+    /// The `quorate` binary whose replicas are measured; none: that of this build.
+    pub binary: Option<PathBuf>,
+}
+
+/// What to measure.
+#[derive(Clone, Debug)]
+pub struct Options {
+    /// Both clusters.
+    pub clusters: Clusters,
+    /// Measurements of each kind, of both in turns.
+    pub rounds: u8,
+    /// How long each measurement takes, in seconds.
+    pub seconds: u64,
+    /// Only the measurements with these numbers of clients; empty: all.
+    pub clients: Vec<u16>,
+}
+
+/// One kind of measurement, and how many times etcd's calls a second Quorate must reach.
+struct Case {
+    call: Call,
+    clients: u16,
+    at_least: f64,
+}
+
+const fn case(call: Call, clients: u16, at_least: f64) -> Case {
+    Case {
+        call,
+        clients,
+        at_least,
+    }
+}
+
+const CASES: [Case; 6] = [
+    case(Call::Put, 1, 1.1),
+    case(Call::Put, 64, 2.0),
+    case(Call::Put, 256, 2.2),
+    case(Call::Get, 64, 2.2),
+    case(Call::Txn, 64, 2.0),
+    case(Call::Watch, 1000, 1.2),
+];
+
+/// Medians of one side.
+#[derive(Debug, Serialize)]
+pub struct Side {
+    /// Calls a second.
+    pub calls_per_s: f64,
+    /// What half of the calls took at most.
+    pub p50_ms: f64,
+    /// What all but the slowest hundredth took at most.
+    pub p99_ms: f64,
+    /// CPU time of the three servers for each call.
+    pub server_us: f64,
+    /// CPU time of the clients for each call.
+    pub client_us: f64,
+    /// Calls that failed, of all rounds.
+    pub errors: u64,
+}
+
+/// Both sides of one kind of measurement.
+#[derive(Debug, Serialize)]
+pub struct Compared {
+    /// What the clients did.
+    pub call: Call,
+    /// How many there were; of `watch`, the watchers of one writer.
+    pub clients: u16,
+    /// Our replicas.
+    pub quorate: Side,
+    /// Etcd's members.
+    pub etcd: Side,
+    /// Our calls a second divided by etcd's in the same round: the median over the rounds.
+    pub ratio: f64,
+    /// What the ratio must be.
+    pub at_least: f64,
+}
+
+/// The whole measurement.
+#[derive(Debug, Serialize)]
+pub struct Report {
+    /// CPUs that all of them share.
+    pub cpus: usize,
+    /// Measurements of each kind.
+    pub rounds: u8,
+    /// How long each took.
+    pub seconds: u64,
+    /// Before the first and after the last round, to show whether other processes were at work.
+    pub load_average: [String; 2],
+    /// One for each kind.
+    pub results: Vec<Compared>,
+}
+
+impl Report {
+    /// Whether every ratio is reached, and no call failed.
+    pub fn holds(&self) -> bool {
+        self.results.iter().all(|result| {
+            result.ratio >= result.at_least && result.quorate.errors + result.etcd.errors == 0
+        })
+    }
+}
+
+/// Measures clusters of both that are started for it.
+///
+/// Boxed, or every crate that calls it would compile all of it again.
+///
+/// # Errors
+/// One of them does not start, or does not accept writes.
+pub fn run(options: &Options) -> LocalBoxFuture<'_, Result<Report>> {
+    let clusters = &options.clusters;
+    Box::pin(clusters.measure(async move |targets| compare(targets, options).await))
+}
+
+/// Three replicas in a folder of their own.
+async fn start_quorate(binary: Option<&Path>, folder: &Path) -> Result<Cluster> {
+    let mut wanted = ClusterOptions {
+        folder: Some(folder.join("quorate")),
+        peer_tls: false,
+        ..ClusterOptions::new(3, 0)
+    };
+    if let Some(binary) = binary {
+        wanted.binary = binary.to_owned();
+    }
+    Cluster::start(wanted).await
+}
+
+impl Clusters {
+    /// Starts both, and stops them when this measurement is over. Our replicas are the first target.
+    async fn measure<T>(&self, compare: impl AsyncFnOnce(&[Target; 2]) -> Result<T>) -> Result<T> {
+        let folder = tempfile::tempdir()?;
+        quorate_runtime::stderr::tell!("starting three replicas and three members of etcd …");
+        let etcd = Etcd::start(&self.etcd, folder.path())?;
+        let cluster = start_quorate(self.binary.as_deref(), folder.path()).await?;
+        let targets = [
+            Target {
+                endpoints: cluster.etcd_endpoints(),
+                pids: cluster.replica_pids(),
+            },
+            Target {
+                endpoints: etcd.endpoints(),
+                pids: etcd.pids(),
+            },
+        ];
+        let compared = compare(&targets).await;
+        cluster.stop().await;
+        etcd.stop().await;
+        compared
+    }
+}
+
+async fn compare(targets: &[Target; 2], options: &Options) -> Result<Report> {
+    for target in targets {
+        target.prepare(START_TIMEOUT).await?;
+    }
+    let before = load_average();
+    let time = Duration::from_secs(options.seconds);
+    let asked = &options.clients;
+    let wanted = |case: &&Case| asked.is_empty() || asked.contains(&case.clients);
+    let cases: Vec<&Case> = CASES.iter().filter(wanted).collect();
+    let mut rounds: Vec<Vec<[Called; 2]>> = cases.iter().map(|_| Vec::new()).collect();
+    for round in 1..=options.rounds {
+        quorate_runtime::stderr::tell!("round {round} of {} …", options.rounds);
+        for (case, measured) in cases.iter().zip(&mut rounds) {
+            let measure =
+                |target: usize| targets[target].measure(case.call, usize::from(case.clients), time);
+            // Who goes first changes from round to round.
+            measured.push(if round % 2 == 0 {
+                [measure(0).await?, measure(1).await?]
+            } else {
+                let etcd = measure(1).await?;
+                [measure(0).await?, etcd]
+            });
+        }
+    }
+    let results = cases.iter().zip(&rounds);
+    Ok(Report {
+        cpus: cpus(),
+        rounds: options.rounds,
+        seconds: options.seconds,
+        load_average: [before, load_average()],
+        results: results
+            .map(|(case, rounds)| Compared {
+                call: case.call,
+                clients: case.clients,
+                quorate: side(rounds, 0),
+                etcd: side(rounds, 1),
+                ratio: median(
+                    rounds
+                        .iter()
+                        .map(|[ours, etcd]| ours.calls_per_s / etcd.calls_per_s),
+                ),
+                at_least: case.at_least,
+            })
+            .collect(),
+    })
+}
+
+fn side(rounds: &[[Called; 2]], side: usize) -> Side {
+    let all = || rounds.iter().map(|round| &round[side]);
+    Side {
+        calls_per_s: median(all().map(|one| one.calls_per_s)),
+        p50_ms: median(all().map(|one| one.latencies.ms(0.50))),
+        p99_ms: median(all().map(|one| one.latencies.ms(0.99))),
+        server_us: median(all().map(|one| one.server_us)),
+        client_us: median(all().map(|one| one.client_us)),
+        errors: all().map(|one| one.errors).sum(),
+    }
+}

@@ -39,13 +39,38 @@ const ALLOWED: &[(&str, &[&str])] = &[
         ],
     ),
     (
-        "quorate-coord",
+        "quorate-leadership",
+        &[
+            "quorate-meta",
+            "quorate-planted",
+            "quorate-replica",
+            "quorate-rpc",
+            "quorate-runtime",
+        ],
+    ),
+    (
+        "quorate-etcd-server",
         &[
             "quorate-bbolt",
-            "quorate-binlog",
             "quorate-etcd",
-            "quorate-index",
+            "quorate-leadership",
             "quorate-meta",
+            "quorate-planted",
+            "quorate-raft-store",
+            "quorate-replica",
+            "quorate-rpc",
+            "quorate-runtime",
+        ],
+    ),
+    ("quorate-objects", &["quorate-rpc"]),
+    (
+        "quorate-coord",
+        &[
+            "quorate-etcd",
+            "quorate-etcd-server",
+            "quorate-leadership",
+            "quorate-meta",
+            "quorate-objects",
             "quorate-planted",
             "quorate-raft-store",
             "quorate-replica",
@@ -56,18 +81,20 @@ const ALLOWED: &[(&str, &[&str])] = &[
     (
         "quorate-server",
         &[
-            "quorate-binlog",
             "quorate-coord",
             "quorate-etcd",
+            "quorate-etcd-server",
+            "quorate-leadership",
             "quorate-meta",
+            "quorate-objects",
             "quorate-raft-store",
             "quorate-replica",
             "quorate-rpc",
             "quorate-runtime",
         ],
     ),
-    ("quorate-binlog", &["quorate-rpc"]),
-    ("quorate-index", &["quorate-binlog"]),
+    ("quorate-binlog", &["quorate-objects", "quorate-rpc"]),
+    ("quorate-index", &["quorate-binlog", "quorate-objects"]),
     (
         "quorate-datanode",
         &[
@@ -103,6 +130,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "quorate-ingest",
             "quorate-local-cluster",
             "quorate-meta",
+            "quorate-objects",
             "quorate-raft-store",
             "quorate-replica",
             "quorate-rpc",
@@ -139,7 +167,14 @@ const ALLOWED: &[(&str, &[&str])] = &[
 const TESTS: &str = "quorate-tests";
 
 /// Packages that a crate must not reach, not even through others.
-const UNREACHABLE: &[(&str, &[&str])] = &[("quorate-meta", EFFECTS), ("quorate-etcd", EFFECTS)];
+const UNREACHABLE: &[(&str, &[&str])] = &[
+    ("quorate-meta", EFFECTS),
+    ("quorate-etcd", EFFECTS),
+    ("quorate-server", FILE_FORMATS),
+];
+
+/// A replica knows where files are, and never reads their rows.
+const FILE_FORMATS: &[&str] = &["arrow-array", "arrow-schema", "hnsw_rs", "parquet"];
 
 /// With these, a decision could depend on more than the state and the command.
 const EFFECTS: &[&str] = &[

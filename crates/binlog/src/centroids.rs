@@ -6,7 +6,7 @@
 
 use bytes::Bytes;
 
-use crate::error::BinlogError;
+use crate::BinlogError;
 use crate::path::CentroidsPath;
 use crate::schema::MAX_DIM;
 

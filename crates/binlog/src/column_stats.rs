@@ -8,15 +8,14 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
+use crate::BinlogError;
 use crate::column::{ColumnData, FieldValue};
-use crate::error::BinlogError;
 use crate::file::{self, Decoded, EncodedLog, LogMetadata};
+use crate::path::COLUMN_STATS_FIELD;
 use crate::path::LogPath;
 use crate::scalar::Scalar;
 use crate::schema::{FieldType, MAX_LENGTH, Schema};
 
-/// The field whose stats log holds the statistics of all columns.
-pub const COLUMN_STATS_FIELD: i64 = 0;
 /// Longer texts are cut to so many bytes.
 const TEXT_BYTES_MAX: usize = 64;
 

@@ -3,8 +3,8 @@
 
 use bytes::Bytes;
 
+use crate::BinlogError;
 use crate::column::ColumnData;
-use crate::error::BinlogError;
 use crate::file::{self, EncodedLog, LogMetadata};
 use crate::path::LogPath;
 use crate::stats::PrimaryKey;

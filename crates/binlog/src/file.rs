@@ -21,8 +21,8 @@ use parquet::file::properties::{EnabledStatistics, WriterProperties, WriterPrope
 use quorate_rpc::proto::milvus::data::Binlog;
 use quorate_rpc::proto::milvus::schema::DataType;
 
+use crate::BinlogError;
 use crate::column::ColumnData;
-use crate::error::BinlogError;
 use crate::path::LogPath;
 use crate::schema::{FieldType, MAX_DIM, MAX_LENGTH};
 

@@ -1,4 +1,4 @@
-//! Log files of a segment: where they lie, what they hold, how they are written and read back.
+//! Log files of a segment: what they hold, how they are written and read back.
 //!
 //! A segment's rows are kept as one *insert log* per field, *stats logs* for the primary key and for all
 //! columns, and *delta logs* for deletes, each a Parquet file of its own in the object store. This crate knows
@@ -13,40 +13,32 @@
 pub mod centroids;
 pub mod column;
 pub mod column_stats;
-mod credentials;
 pub mod deletes;
 pub mod delta;
-mod error;
 mod file;
 pub mod group;
 pub mod insert;
 mod multipart;
-pub mod open;
-pub mod owner;
-pub mod path;
 pub mod position;
 pub mod ranges;
-mod s3;
 mod scalar;
-pub mod schema;
 pub mod stats;
 pub mod store;
 pub mod vector;
 
 pub use centroids::Centroids;
 pub use column::{ColumnData, FieldValue};
-pub use column_stats::{COLUMN_STATS_FIELD, ColumnStats, FieldStats};
+pub use column_stats::{ColumnStats, FieldStats};
 pub use deletes::LatestDeletes;
 pub use delta::DeltaRows;
-pub use error::BinlogError;
 pub use file::{EncodedLog, reencode_parquet};
 pub use group::{LogGroup, NamedLog, SegmentLocation};
 pub use insert::{InsertLog, ROW_ID_FIELD, TIMESTAMP_FIELD};
-pub use open::ObjectStoreConfig;
-pub use owner::{OwnerMarker, StoreOwner};
-pub use path::{CentroidsPath, IndexPath, LogPath};
+pub use quorate_objects::{
+    BinlogError, COLUMN_STATS_FIELD, CentroidsPath, Field, FieldType, IndexPath, LogPath,
+    ObjectStoreConfig, OwnerMarker, Schema, StoreOwner, open, owner, path, schema,
+};
 pub use ranges::RowSet;
 pub use scalar::Scalar;
-pub use schema::{Field, FieldType, Schema};
 pub use stats::{PrimaryKey, PrimaryKeyStats};
 pub use store::{BinlogStore, WriteObserver};

@@ -1,7 +1,6 @@
 //! Values that have an order: what column statistics keep and filters compare.
 
 use crate::column::FieldValue;
-use crate::schema::FieldType;
 
 /// A value of a field whose values have an order. Two of one field compare; text is borrowed or owned.
 #[derive(Debug, Clone, Copy, PartialEq, PartialOrd)]
@@ -52,12 +51,5 @@ impl Scalar {
             Scalar::Float(value) => Scalar::Float(*value),
             Scalar::Text(text) => Scalar::Text(text),
         }
-    }
-}
-
-impl FieldType {
-    /// Whether values of the type have an order, and so are a [`Scalar`].
-    pub fn has_order(self) -> bool {
-        !self.is_vector() && self != FieldType::Json
     }
 }

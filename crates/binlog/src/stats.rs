@@ -4,8 +4,8 @@ use std::fmt;
 
 use bytes::Bytes;
 
+use crate::BinlogError;
 use crate::column::{ColumnData, FieldValue};
-use crate::error::BinlogError;
 use crate::file::{self, EncodedLog, LogMetadata};
 use crate::path::LogPath;
 

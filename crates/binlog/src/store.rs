@@ -8,7 +8,7 @@ use object_store::path::Path;
 use object_store::{ObjectStore, ObjectStoreExt};
 use tokio::time::Instant;
 
-use crate::error::BinlogError;
+use crate::BinlogError;
 use crate::file::EncodedLog;
 use crate::multipart::{self, Got};
 use crate::open::ObjectStoreConfig;

@@ -9,10 +9,9 @@ mod restore;
 pub use file::{SnapshotFile, send_snapshot};
 pub use folder::{KeptSnapshot, SnapshotFolder, SnapshotName};
 pub(crate) use folder::{due_in_ms, newest_ms, outdated};
-pub(crate) use restore::{DRILL_TICKET, RESTORE_TICKET};
 pub use restore::{InitialMember, RestoreFailed, RestorePlan, plan, restore};
 
-use quorate_binlog::BinlogError;
+use quorate_objects::BinlogError;
 use quorate_rpc::with_causes;
 
 /// Why a snapshot file cannot be written, read or listed.

@@ -1,7 +1,7 @@
-//! The coordinator: what happens around the pure core.
+//! The DataCoord: what happens around the pure core.
 //!
 //! Every replica runs a [`coordinator::Coordinator`] on its Raft node. The one whose leadership is
-//! confirmed opens a [`leader::Scope`]: clock, id windows, grants and loops, all of them volatile and
+//! confirmed opens a [`leader::Scope`]: grants, leases of data nodes and loops, all of them volatile and
 //! none of them needed by a successor. Decisions are made in `quorate-meta`; here they are
 //! proposed, awaited and followed by their effects.
 
@@ -9,19 +9,16 @@ pub mod alarm;
 pub mod backup;
 pub mod coordinator;
 pub mod error;
-pub mod etcd;
 pub mod leader;
+mod leader_notes;
 mod loops;
 pub mod metrics;
 mod milvus;
 pub mod outbound;
-mod proposer;
-mod read_barriers;
 mod reported_logs;
 pub mod service;
 pub mod settings;
 mod shared_answer;
-pub mod stale_reads;
 #[cfg(test)]
 mod testing;
 pub mod wire;

@@ -5,8 +5,6 @@ mod announce;
 pub(crate) mod balance;
 mod channels;
 mod checks;
-mod etcd_history;
-mod etcd_leases;
 pub(crate) mod gc;
 pub(crate) mod jobs;
 mod milvus;
@@ -19,62 +17,52 @@ pub(crate) use segments::{SWEEP as SEGMENTS_SWEEP, reason_to_seal, seal_of};
 mod slow_scan;
 mod snapshots;
 mod stalls;
-pub(crate) mod time;
-mod timestamps;
 mod tombstones;
 mod unsettled_channels;
 
 use std::sync::Arc;
-use std::time::Duration;
 
-use quorate_runtime::tasks::run_restarting_until;
-use tokio::sync::{Notify, watch};
-use tokio::task::JoinSet;
+use quorate_leadership::Loops;
+use tokio::sync::watch;
 
 use crate::coordinator::Coordinator;
 use crate::leader::Scope;
 
-/// Starts every loop of an epoch. Loops remember nothing but hints, so one that panics is started again.
-pub(crate) fn spawn_all(
-    coordinator: &Arc<Coordinator>,
-    scope: &Arc<Scope>,
-    tasks: &mut JoinSet<()>,
-) {
-    macro_rules! spawn {
-        ($name:literal, $run:path $(, $more:expr)?) => {{
-            let (coordinator, scope) = (coordinator.clone(), scope.clone());
-            tasks.spawn(async move {
-                let run = || $run(coordinator.clone(), scope.clone() $(, $more)?);
-                run_restarting_until($name, &scope.cancel, run).await;
-            });
-        }};
-    }
-    // Loops that change collections, and what belongs to them.
-    macro_rules! spawn_settled {
+/// Adds every loop of the DataCoord to an epoch.
+pub(crate) fn add_all(coordinator: &Arc<Coordinator>, scope: &Arc<Scope>, loops: &mut Loops) {
+    macro_rules! add {
         ($name:literal, $run:expr) => {
-            spawn!($name, run_settled, $run)
+            loops.add($name, coordinator, scope, $run)
         };
     }
-    spawn!("time", time::run);
-    spawn!("timestamps", timestamps::run);
-    spawn_settled!("segments", segments::run);
-    spawn_settled!("channels", channels::run);
-    spawn!("data-nodes", nodes::run);
-    spawn!("data-nodes-reached", node_reachability::run);
-    spawn_settled!("tombstones", tombstones::run);
-    spawn_settled!("gc", gc::run);
-    spawn!("store-owner", gc::settle_owner);
-    spawn_settled!("gc-orphans", gc::scan);
-    spawn_settled!("compaction", jobs::compaction::run);
-    spawn_settled!("index", jobs::index::run);
-    spawn_settled!("analysis", jobs::analyze::run);
-    spawn!("row-hashes", checks::run);
-    spawn!("etcd-leases", etcd_leases::run);
-    spawn!("etcd-history", etcd_history::run);
-    spawn!("milvus", milvus::run);
-    spawn!("root-coord", root_coord::run);
+    // Loops that change collections, and what belongs to them.
+    macro_rules! add_settled {
+        ($name:literal, $run:expr) => {
+            add!($name, |coordinator, scope| run_settled(
+                coordinator,
+                scope,
+                $run
+            ))
+        };
+    }
+    add_settled!("segments", segments::run);
+    add_settled!("channels", channels::run);
+    add!("data-nodes", nodes::run);
+    add!("data-nodes-reached", node_reachability::run);
+    add_settled!("tombstones", tombstones::run);
+    add_settled!("gc", gc::run);
+    add!("store-owner", gc::settle_owner);
+    add_settled!("gc-orphans", gc::scan);
+    add_settled!("compaction", jobs::compaction::run);
+    add_settled!("index", jobs::index::run);
+    add_settled!("analysis", jobs::analyze::run);
+    add!("row-hashes", checks::run);
+    add!("milvus", milvus::run);
+    add!("root-coord", root_coord::run);
     if let Some(interval) = coordinator.settings().snapshot.schedule {
-        spawn!("snapshots", snapshots::run, interval);
+        add!("snapshots", move |coordinator, scope| {
+            snapshots::run(coordinator, scope, interval)
+        });
     }
 }
 
@@ -107,15 +95,5 @@ async fn wait_for(told: &mut watch::Receiver<bool>, wanted: bool) {
         if told.changed().await.is_err() {
             return;
         }
-    }
-}
-
-/// Waits for the next round. False = the epoch has ended.
-async fn next_round(scope: &Scope, wake: &Notify, period: Duration) -> bool {
-    tokio::select! {
-        biased;
-        () = scope.cancel.cancelled() => false,
-        () = wake.notified() => true,
-        () = tokio::time::sleep(period) => true,
     }
 }

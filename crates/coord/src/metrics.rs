@@ -4,7 +4,6 @@
 mod by_collection;
 mod cluster;
 mod collections;
-mod etcd;
 mod flushes;
 mod garbage;
 
@@ -14,8 +13,8 @@ use quorate_meta::model::compaction::{KINDS, kind_name};
 use quorate_meta::pb::SealReason;
 use quorate_meta::plan::channel_balance::MoveReason;
 use quorate_runtime::metrics::{
-    Buckets, COUNTS, Counter, Declared, Histogram, JOB_SECONDS, Label, MILLISECONDS, Metric,
-    Publisher, SECONDS, declare,
+    Buckets, Counter, Declared, Histogram, JOB_SECONDS, Label, MILLISECONDS, Metric, Publisher,
+    declare,
 };
 
 use crate::loops::jobs::JobKind;
@@ -24,8 +23,6 @@ use crate::loops::jobs::compaction::CompactionJobs;
 use crate::loops::jobs::index::IndexBuilds;
 
 pub use cluster::of_cluster;
-pub(crate) use etcd::LEASES_EXPIRED;
-pub use etcd::of_replica;
 pub use flushes::Flushes;
 
 /// From 64 KiB to 16 GiB.
@@ -57,48 +54,6 @@ const COMPACTION_TYPE: Label = Label::known(&["compaction_type", "type"], || {
 
 declare! {
     static WHILE_LEADING;
-
-    /// Time from proposing an entry to its answer.
-    static PROPOSE_MS: Histogram = Histogram::new(&MILLISECONDS, Metric {
-        name: "milvus_datacoord_raft_propose_latency_ms",
-        text: "Milliseconds from proposing a log entry to its being applied",
-        publisher: Publisher::ReplicaThatLed,
-        unit: "ms",
-        question: "How long does a log entry take from being proposed to being applied, or given up?",
-        labels: [],
-    });
-
-    /// Commands in each entry.
-    static ENTRY_COMMANDS: Histogram = Histogram::new(&COUNTS, Metric {
-        name: "quorate_entry_commands",
-        text: "Commands in a log entry",
-        publisher: Publisher::ReplicaThatLed,
-        unit: "commands",
-        question: "How many commands share one log entry?",
-        labels: [],
-    });
-
-    /// Commands that were refused before they were proposed.
-    pub(crate) static WRITES_REFUSED: Counter<1> = Counter::new(Metric {
-        name: "quorate_writes_refused_total",
-        text: "Writes refused since too many wait, or since disks are nearly full",
-        publisher: Publisher::ReplicaThatLed,
-        unit: "writes",
-        question: "Are writes refused, because more arrive than the disks can take (`overload`, see \
-            `quorate.limits.proposals`), or because [disks are nearly full](operations.md#disks) (`read-only`)?",
-        labels: [Label::known(&["reason"], || vec!["overload", "read-only"])],
-    });
-
-    /// Time from an election that is won to the first request that can be served.
-    pub(crate) static LEADER_READY_SECONDS: Histogram = Histogram::new(&SECONDS, Metric {
-        name: "milvus_datacoord_leader_ready_seconds",
-        text: "Seconds from winning an election to serving",
-        publisher: Publisher::ReplicaThatLed,
-        unit: "seconds",
-        question: "How long does a new leader take from its election until it serves? `_count` has the changes of \
-            leadership",
-        labels: [],
-    });
 
     /// Time that an answered AssignSegmentID took.
     pub(crate) static ASSIGN_MS: Histogram = Histogram::new(&MILLISECONDS, Metric {
@@ -250,12 +205,13 @@ declare! {
 /// All metrics of the coordinator, whoever publishes them.
 pub fn declared() -> impl Iterator<Item = &'static Declared> {
     [
+        quorate_leadership::METRICS,
         WHILE_LEADING,
         cluster::METRICS,
         collections::METRICS,
         flushes::METRICS,
         garbage::METRICS,
-        etcd::METRICS,
+        quorate_etcd_server::METRICS,
     ]
     .into_iter()
     .flatten()
@@ -271,12 +227,6 @@ fn seal_reasons() -> Vec<&'static str> {
 /// A duration in milliseconds, for histograms.
 pub(crate) fn ms(took: Duration) -> f64 {
     took.as_secs_f64() * 1e3
-}
-
-/// Records that an entry with this many commands was proposed and answered.
-pub(crate) fn proposed(commands: usize, took: Duration) {
-    PROPOSE_MS.record(ms(took));
-    ENTRY_COMMANDS.record(commands as f64);
 }
 
 /// Records that segments were sealed.

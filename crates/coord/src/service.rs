@@ -38,12 +38,12 @@ pub use audit::trail_text;
 pub use handoff::HandoffStream;
 pub use running_out::Deadline;
 pub use snapshot::SnapshotStream;
-pub(crate) use snapshot::in_time;
 pub(crate) use system_info::NodeInfos;
 
 /// Limits on what one request may hold, explained in `docs/limits.md`.
 pub mod limits {
-    pub use crate::etcd::RANGES_MAX;
+    pub use quorate_etcd_server::RANGES_MAX;
+    pub use quorate_leadership::snapshots::SNAPSHOTS_MAX;
 
     pub use super::POSITIONS_MAX;
     pub use super::answer::{LONG_ANSWERS_MAX, PART_BYTES_MAX};
@@ -57,7 +57,6 @@ pub mod limits {
     pub use super::info::SEGMENTS_MAX;
     pub use super::save::{FILES_MAX, ROW_RANGES_MAX};
     pub use super::segment_state::DROPS_MAX;
-    pub use super::snapshot::SNAPSHOTS_MAX;
     pub use super::tokens::TOKEN_SECONDS_MAX;
 }
 

@@ -1,6 +1,5 @@
 //! The coordinator's settings. The server fills them from the settings file.
 
-mod etcd;
 mod gc;
 mod milvus;
 mod snapshot;
@@ -8,10 +7,11 @@ mod work;
 
 use std::time::Duration;
 
-use quorate_binlog::ObjectStoreConfig;
+use quorate_etcd_server::EtcdSettings;
+use quorate_leadership::LeadershipSettings;
 use quorate_meta::plan;
+use quorate_objects::ObjectStoreConfig;
 
-pub use etcd::EtcdSettings;
 pub use gc::GcConfig;
 pub use milvus::MilvusSettings;
 pub use snapshot::SnapshotConfig;
@@ -36,6 +36,19 @@ pub struct Settings {
     pub lease_check_interval: Duration,
     /// The roles of certificates, as data nodes get them; empty while callers need none.
     pub certificate_roles: String,
+}
+
+impl Settings {
+    pub(crate) fn leadership(&self) -> LeadershipSettings {
+        LeadershipSettings {
+            proposals_max: self.policy.proposals_max,
+            propose_timeout: self.policy.propose_timeout,
+            clock_window: self.policy.clock_window,
+            clock_confirm: self.policy.clock_confirm,
+            id_window: self.policy.id_window,
+            lease_check_interval: self.lease_check_interval,
+        }
+    }
 }
 
 /// Settings by which the leader decides.

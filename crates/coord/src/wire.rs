@@ -5,12 +5,12 @@ mod channel;
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
-use quorate_binlog::COLUMN_STATS_FIELD;
 use quorate_meta::model::Segment;
 use quorate_meta::state::files::{current_files, files_of_row};
 use quorate_meta::state::key;
 use quorate_meta::validation::path::log_path;
 use quorate_meta::{SegmentId, State, pb};
+use quorate_objects::COLUMN_STATS_FIELD;
 use quorate_raft_store::ReadView;
 use quorate_rpc::proto::milvus::schema::{CollectionSchema, DataType, FieldSchema};
 use quorate_rpc::proto::milvus::{common, data, msg};

@@ -8,7 +8,7 @@ pub(crate) mod index;
 pub(crate) mod jobs;
 pub(crate) mod sample;
 
-use quorate_index::{Metric, Vector};
+use quorate_index::{Distance, Metric, Vector};
 
 /// The square of the Euclidean distance, by which vectors are assigned to centroids.
 fn distance(a: &[f32], b: &[f32]) -> f32 {

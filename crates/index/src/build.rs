@@ -7,11 +7,11 @@ use quorate_binlog::{ColumnData, IndexPath};
 use crate::error::IndexError;
 use crate::file::{self, HEADER_BYTES, Header, Kind, ROWS_MAX, VectorHeader};
 use crate::graph::{self, Hamming, Jaccard, SquaredL2};
-use crate::metric::Metric;
 use crate::params::{DEFAULT_EF_CONSTRUCTION, DEFAULT_M, IndexParams, IndexType, VectorParams};
 use crate::scalar;
 use crate::space::{Space, stored_dim};
 use crate::vectors::{Vector, Vectors};
+use crate::{Distance, Metric};
 
 /// Name of the file an index is stored as.
 pub const INDEX_FILE: &str = "index";
@@ -30,7 +30,7 @@ pub struct BuiltIndex {
     /// Rows of the segment.
     pub rows: u64,
     /// How many of them are left out because their vectors have no distance to others; see
-    /// [`Metric::check`](crate::Metric::check). None of scalars are.
+    /// [`Distance::check`]. None of scalars are.
     pub rows_left_out: u64,
     /// Memory that the loaded index takes, about.
     pub memory_bytes: u64,

@@ -2,7 +2,7 @@
 
 use quorate_binlog::BinlogError;
 
-use crate::metric::Metric;
+use crate::Metric;
 use crate::params::ParamsError;
 
 /// Failure to build, find, understand or search an index.

@@ -27,8 +27,8 @@ use quorate_binlog::schema::MAX_DIM;
 use quorate_binlog::store::MAX_INDEX_BYTES;
 use quorate_binlog::{FieldType, IndexPath};
 
+use crate::Metric;
 use crate::error::IndexError;
-use crate::metric::Metric;
 use crate::params::SCALARS;
 
 const MAGIC: [u8; 8] = *b"QRTINDEX";

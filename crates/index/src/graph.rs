@@ -18,9 +18,9 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::bits::{hamming, jaccard};
+use crate::distance::squared_l2;
 use crate::error::IndexError;
 use crate::file::HEADER_BYTES;
-use crate::metric::squared_l2;
 use crate::scratch::ScratchFolder;
 
 /// Layers a graph may have; a dump needs all of them.

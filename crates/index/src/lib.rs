@@ -8,17 +8,14 @@
 //! - A file describes itself: its header names build, version, partition and segment, and has
 //!   checksums of everything. A file that is cut, damaged or another one is an error that names
 //!   the path; nothing of it reaches these libraries before the checksums hold.
-//! - A distance is smaller for what is nearer, for every metric; see [`Metric::distance`].
-//! - [`params`] and [`metric`] know nothing of these libraries: the coordinator uses them to check
-//!   parameters.
+//! - A distance is smaller for what is nearer, for every metric; see [`Distance::distance`].
 
 mod bits;
 mod build;
+mod distance;
 mod error;
 mod file;
 mod graph;
-pub mod metric;
-pub mod params;
 mod reader;
 mod scalar;
 mod scratch;
@@ -27,9 +24,10 @@ mod space;
 mod vectors;
 
 pub use build::{BuiltIndex, INDEX_FILE, build};
+pub use distance::Distance;
 pub use error::IndexError;
-pub use metric::Metric;
-pub use params::{IndexParams, IndexType, ParamsError, VectorParams};
+pub use params::{IndexParams, IndexType, Metric, ParamsError, VectorParams};
+pub use quorate_objects::index_params as params;
 pub use reader::{Index, IndexFile, K_MAX};
 pub use roaring::RoaringBitmap;
 pub use scalar::ScalarIndex;

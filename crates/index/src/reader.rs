@@ -7,10 +7,10 @@ use crate::build::stored_size;
 use crate::error::IndexError;
 use crate::file::{self, Header, Kind, VectorHeader};
 use crate::graph::{Dump, Graph, Hamming, Jaccard, SquaredL2};
-use crate::metric::Metric;
 use crate::search::{Hit, nearest};
 use crate::space;
 use crate::vectors::Vector;
+use crate::{Distance, Metric};
 
 /// Most neighbours one search answers, as in Milvus.
 pub const K_MAX: usize = 16_384;
@@ -122,7 +122,7 @@ impl IndexFile {
 }
 
 impl Index<'_> {
-    /// The `k` rows nearest to `query`, nearest first, by [`Metric::distance`]. A graph looks at
+    /// The `k` rows nearest to `query`, nearest first, by [`Distance::distance`]. A graph looks at
     /// about `ef` candidates (at least `k`): more find more of the true neighbours and take longer.
     pub fn search(&self, query: Vector<'_>, k: usize, ef: usize) -> Result<Vec<Hit>, IndexError> {
         self.search_where(query, k, ef, &|_| true)

@@ -7,16 +7,16 @@ use std::sync::Arc;
 use quorate_binlog::{BinlogStore, IndexPath};
 
 use crate::error::IndexError;
-use crate::metric::Metric;
 use crate::reader::IndexFile;
 use crate::vectors::{Vector, Vectors};
+use crate::{Distance, Metric};
 
 /// A row of a segment, by its offset, and its distance to the query.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Hit {
     /// Offset in the segment: rows of its insert logs, in the order of the log ids.
     pub row: u64,
-    /// See [`Metric::distance`].
+    /// See [`Distance::distance`].
     pub distance: f32,
 }
 
@@ -129,7 +129,7 @@ async fn search_one(
 }
 
 /// The `k` rows nearest to `query` by comparing it with all `vectors`, but those that have no distance; see
-/// [`Metric::check`].
+/// [`Distance::check`].
 pub fn brute_force(metric: Metric, vectors: &Vectors, query: Vector<'_>, k: usize) -> Vec<Hit> {
     let hits = (0..)
         .zip(vectors.iter())

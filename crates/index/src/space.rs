@@ -8,8 +8,9 @@
 //!   query gets a zero there; the squared distance is then a constant minus twice the inner
 //!   product. So vectors need not be of length 1.
 
-use crate::metric::{Metric, length};
+use crate::distance::length;
 use crate::vectors::Vector;
+use crate::{Distance, Metric};
 
 /// Components a vector of `dim` floats has in the index.
 pub(crate) fn stored_dim(metric: Metric, dim: usize) -> usize {
@@ -85,7 +86,7 @@ mod tests {
     #![allow(clippy::unwrap_used)]
 
     use super::*;
-    use crate::metric::squared_l2;
+    use crate::distance::squared_l2;
 
     #[test]
     fn the_order_in_the_space_is_that_of_the_metric() {

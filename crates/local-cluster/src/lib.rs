@@ -27,10 +27,10 @@ pub use failure::ToolFailure;
 pub use s3::S3Process;
 
 /// The binary of soak and benchmarks, which runs clusters of the `quorate` beside it.
-pub const LAB: &str = "quorate-lab";
+const LAB: &str = "quorate-lab";
 
 /// The `quorate` binary that clusters run: this program itself; for a test the one beside the folder of tests; for
-/// [`LAB`] the one beside it, or else the one on the `PATH`.
+/// `quorate-lab` the one beside it, or else the one on the `PATH`.
 pub fn binary() -> PathBuf {
     const NAME: &str = "quorate";
     let own = own_path();

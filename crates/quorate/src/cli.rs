@@ -83,6 +83,7 @@ pub(crate) enum Command {
     #[command(subcommand)]
     Index(cmd::index::Command),
     /// Search a collection for the nearest neighbours of vectors
+    #[cfg(feature = "reference")]
     Search(cmd::search::Args),
     /// Delete objects that are no longer needed, see which, or pause that
     #[command(subcommand)]
@@ -104,10 +105,13 @@ pub(crate) enum Command {
     #[command(subcommand, name = "meta")]
     Annotations(cmd::annotations::Command),
     /// Load the rows of a Parquet file into a collection
+    #[cfg(feature = "reference")]
     Ingest(cmd::ingest::Args),
     /// Compare the stored rows of a collection with the Parquet file they came from
+    #[cfg(feature = "reference")]
     Verify(cmd::verify::Args),
     /// Delete rows by primary key
+    #[cfg(feature = "reference")]
     Delete(cmd::delete::Args),
     /// Run one replica
     Server(cmd::server::Args),
@@ -115,11 +119,19 @@ pub(crate) enum Command {
     #[command(subcommand)]
     Config(cmd::config::Command),
     /// Run a data node
+    #[cfg(feature = "reference")]
     Datanode(cmd::datanode::Args),
     /// Run a whole cluster on this machine, for development
+    #[cfg(feature = "reference")]
     Dev(cmd::dev::Args),
     /// Show that no row is lost when the leader and a data node are killed
+    #[cfg(feature = "reference")]
     Demo(cmd::demo::Args),
+    /// The commands that this build leaves out
+    #[cfg(not(feature = "reference"))]
+    #[command(name = "datanode", aliases = ["delete", "demo", "dev", "ingest", "search", "verify"])]
+    #[command(hide = true, disable_help_flag = true, disable_version_flag = true)]
+    LeftOut(cmd::lab::Args),
     /// Run quorate-lab soak: use a cluster at random while its processes are killed
     #[command(hide = true, disable_help_flag = true, disable_version_flag = true)]
     Soak(cmd::lab::Args),
@@ -147,15 +159,17 @@ impl Command {
 
     /// Whether the command shows its own progress.
     pub(crate) fn tells_its_progress(&self) -> bool {
-        matches!(
+        #[cfg(feature = "reference")]
+        if matches!(
             self,
-            Self::Ingest(_)
-                | Self::Verify(_)
-                | Self::Datanode(_)
-                | Self::Server(_)
-                | Self::Dev(_)
-                | Self::Demo(_)
-                | Self::Snapshot(_)
+            Self::Ingest(_) | Self::Verify(_) | Self::Dev(_) | Self::Demo(_)
+        ) {
+            return true;
+        }
+        self.serves()
+            || matches!(
+                self,
+                Self::Snapshot(_)
                 | Self::Migrate(_)
                 | Self::Watch(_)
                 | Self::Events(cmd::feed::Selection { follow: true, .. })
@@ -178,12 +192,16 @@ impl Command {
                 | Self::Collections(cmd::collections::Command::Drop { yes: false, .. })
                 | Self::Partitions(cmd::partitions::Command::Drop { yes: false, .. })
                 | Self::Index(cmd::index::Command::Drop { yes: false, .. })
-        )
+            )
     }
 
     /// Whether the command is a server, whose log people read.
     pub(crate) fn serves(&self) -> bool {
-        matches!(self, Self::Datanode(_) | Self::Server(_))
+        #[cfg(feature = "reference")]
+        if matches!(self, Self::Datanode(_)) {
+            return true;
+        }
+        self.is_replica()
     }
 
     pub(crate) async fn run(
@@ -215,7 +233,8 @@ impl Command {
             Self::Compact(args) => cmd::compact::run(context, args).await,
             Self::Compactions(command) => cmd::compactions::run(context, command).await,
             Self::Index(command) => cmd::index::run(context, command).await,
-            Self::Search(args) => cmd::search::run(context, args, output).await,
+            #[cfg(feature = "reference")]
+Self::Search(args) => cmd::search::run(context, args, output).await,
             Self::Gc(command) => cmd::gc::run(context, command).await,
             Self::Clock(command) => cmd::clock::run(context, command).await,
             Self::Check(args) => cmd::check::run(context, args).await,
@@ -223,14 +242,25 @@ impl Command {
             Self::Migrate(command) => cmd::migrate::run(context, command).await,
             Self::Inspect(args) => cmd::inspect::run(&args),
             Self::Annotations(command) => cmd::annotations::run(context, command).await,
-            Self::Ingest(args) => cmd::ingest::run(context, args).await,
-            Self::Verify(args) => cmd::verify::run(context, args).await,
-            Self::Delete(args) => cmd::delete::run(context, args).await,
+            #[cfg(feature = "reference")]
+Self::Ingest(args) => cmd::ingest::run(context, args).await,
+            #[cfg(feature = "reference")]
+Self::Verify(args) => cmd::verify::run(context, args).await,
+            #[cfg(feature = "reference")]
+Self::Delete(args) => cmd::delete::run(context, args).await,
             Self::Server(args) => cmd::server::run(args, &variables(), release).await,
             Self::Config(command) => cmd::config::run(context, command, &variables()).await,
-            Self::Datanode(args) => cmd::datanode::run(context, args).await,
-            Self::Dev(args) => cmd::dev::run(args, output).await,
-            Self::Demo(args) => cmd::demo::run(args).await,
+            #[cfg(feature = "reference")]
+Self::Datanode(args) => cmd::datanode::run(context, args).await,
+            #[cfg(feature = "reference")]
+Self::Dev(args) => cmd::dev::run(args, output).await,
+            #[cfg(feature = "reference")]
+Self::Demo(args) => cmd::demo::run(args).await,
+            #[cfg(not(feature = "reference"))]
+            Self::LeftOut(_) => Err(CliError::usage(
+                "this is a replica-only build, without datanode, delete, demo, dev, ingest, search and verify",
+            )
+            .hint("install the default build, or build with --features reference")),
             Self::Soak(_) | Self::Bench(_) => Err(cmd::lab::take_over()),
             Self::Completions(args) => cmd::shell::completions(&args, self::command()),
             Self::Man(args) => cmd::shell::man(&args, self::command()),
@@ -329,7 +359,12 @@ fn of_replica(directives: &str) -> String {
         let Some(level) = directive.strip_prefix("quorate_coord=") else {
             continue;
         };
-        for other in ["quorate_server", "quorate_replica"] {
+        for other in [
+            "quorate_server",
+            "quorate_replica",
+            "quorate_leadership",
+            "quorate_etcd_server",
+        ] {
             if !directives.contains(other) {
                 all.push_str(&format!(",{other}={level}"));
             }

@@ -12,10 +12,14 @@ pub(crate) mod compact;
 pub(crate) mod compactions;
 pub(crate) mod config;
 pub(crate) mod console;
+#[cfg(feature = "reference")]
 pub(crate) mod datanode;
 pub(crate) mod debug;
+#[cfg(feature = "reference")]
 pub(crate) mod delete;
+#[cfg(feature = "reference")]
 pub(crate) mod demo;
+#[cfg(feature = "reference")]
 pub(crate) mod dev;
 mod dropped;
 pub(crate) mod events;
@@ -24,6 +28,7 @@ pub(crate) mod flush;
 pub(crate) mod gc;
 pub(crate) mod history;
 pub(crate) mod index;
+#[cfg(feature = "reference")]
 pub(crate) mod ingest;
 pub(crate) mod init;
 pub(crate) mod inspect;
@@ -36,14 +41,17 @@ pub(crate) mod partitions;
 mod progress;
 mod reasons;
 mod running_out;
+#[cfg(feature = "reference")]
 pub(crate) mod search;
 pub(crate) mod segments;
 pub(crate) mod server;
 pub(crate) mod shell;
 pub(crate) mod snapshot;
 pub(crate) mod status;
+#[cfg(feature = "reference")]
 pub(crate) mod store;
 pub(crate) mod tokens;
+#[cfg(feature = "reference")]
 pub(crate) mod verify;
 mod waiting;
 pub(crate) mod watch;
@@ -133,6 +141,7 @@ fn refused(status: tonic::Status) -> CliError {
 }
 
 /// A collection that cannot be used; unavailable when the cluster could not be asked for it.
+#[cfg(feature = "reference")]
 fn collection_error(error: quorate_ingest::CollectionError) -> CliError {
     match &error {
         quorate_ingest::CollectionError::Coordinator { source, .. }

@@ -4,7 +4,6 @@ use std::path::PathBuf;
 use std::sync::Once;
 use std::time::Duration;
 
-use quorate_local_cluster::Commands;
 use quorate_rpc::{
     BearerToken, ChannelOptions, Client, ClientOptions, ClientTls, ServerTls, StaleReads,
     Staleness, TlsFiles, channel,
@@ -232,8 +231,9 @@ impl Context {
     }
 
     /// The commands of this binary, run against the same cluster in processes of their own.
-    pub fn commands(&self) -> Commands {
-        let commands = Commands::new(quorate_local_cluster::binary())
+    #[cfg(feature = "reference")]
+    pub fn commands(&self) -> quorate_local_cluster::Commands {
+        let commands = quorate_local_cluster::Commands::new(quorate_local_cluster::binary())
             .with("QUORATE_ENDPOINTS", self.endpoints.join(","))
             .with("QUORATE_TIMEOUT", self.timeout.as_secs())
             .with_tls(&self.tls);

@@ -2,6 +2,7 @@
 
 use std::process::ExitCode;
 
+#[cfg(feature = "reference")]
 use quorate_local_cluster::ToolFailure;
 use quorate_meta::text::escape_control_chars;
 use quorate_rpc::{ClientError, ConnectError, with_causes};
@@ -137,11 +138,13 @@ fn unreached(error: &ConnectError) -> Exit {
 /// decides how the command ends.
 impl From<anyhow::Error> for CliError {
     fn from(error: anyhow::Error) -> Self {
-        let (exit, hint) = match (error.downcast_ref(), error.downcast_ref()) {
-            (Some(ToolFailure::Misfit(_)), _) => (Exit::Usage, None),
-            (Some(ToolFailure::Unanswered(_)), _) => (Exit::Unavailable, None),
-            (None, Some(call)) => ending(call),
-            _ => (Exit::Failed, None),
+        let (exit, hint) = error.downcast_ref().map_or((Exit::Failed, None), ending);
+        #[cfg(feature = "reference")]
+        let (exit, hint) = match error.downcast_ref() {
+            Some(ToolFailure::Misfit(_)) => (Exit::Usage, None),
+            Some(ToolFailure::Unanswered(_)) => (Exit::Unavailable, None),
+            Some(ToolFailure::Refused(_)) => (Exit::Failed, None),
+            None => (exit, hint),
         };
         Self {
             exit,

@@ -4,6 +4,9 @@
 //! A command turns its arguments into calls and their replies into an [`answer::CommandAnswer`], which is printed as a
 //! table or as JSON. Only [`main`] prints answers and ends the process, except that a command whose answer has no end
 //! prints it line by line. [`tool`] lets `quorate-lab` read, run and answer its commands in the same way.
+//!
+//! The default feature `reference` adds the reference data node, ingest, search and the local clusters that run them.
+//! Without it, the binary is a replica with its operator commands, and has no Parquet, Arrow or HNSW.
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
@@ -27,6 +30,7 @@ use quorate_server::{threads, watchdog};
 use release::Release;
 
 pub use cli::{command, tool};
+#[cfg(feature = "reference")]
 pub use cmd::store::find_object_store;
 pub use context::Context;
 pub use error::{CliError, Exit};

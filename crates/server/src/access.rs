@@ -23,6 +23,38 @@ const OPERATOR_TOKEN_BYTES_MIN: usize = 32;
 /// How long what was read from the operator token's file is used.
 const OPERATOR_TOKEN_AGE: Duration = Duration::from_secs(1);
 
+/// A request in any of the forms in which it reaches [`Host::admit`](crate::host::Host::admit).
+pub(super) trait Credentials {
+    /// Calls `check` with the extensions and headers that identify the client. The fast paths build these only when
+    /// they are asked for.
+    fn with_credentials<T>(&self, check: impl FnOnce(&Extensions, &HeaderMap) -> T) -> T;
+}
+
+impl<B> Credentials for http::Request<B> {
+    fn with_credentials<T>(&self, check: impl FnOnce(&Extensions, &HeaderMap) -> T) -> T {
+        check(self.extensions(), self.headers())
+    }
+}
+
+/// How a request was admitted.
+#[derive(Debug)]
+pub(super) enum Admitted {
+    /// Roles are disabled.
+    Unchecked,
+    /// By its client's role, with what [`Access::admit`] returned.
+    Checked(Option<KeyBounds>),
+}
+
+impl Admitted {
+    /// The etcd keys that the client may use, if the method must check them.
+    pub(super) fn keys(self) -> Option<KeyBounds> {
+        match self {
+            Self::Unchecked => None,
+            Self::Checked(keys) => keys,
+        }
+    }
+}
+
 /// Who makes a call.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct CallerIdentity {

@@ -7,9 +7,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_binlog::owner::MARKER;
 use quorate_coord::outbound::objects::{Objects, StoredObjects};
 use quorate_meta::feature;
+use quorate_objects::owner::MARKER;
 use quorate_raft_store::{Member, MemberId};
 use quorate_rpc::peer;
 use quorate_rpc::proto::quorate::admin::Replica;

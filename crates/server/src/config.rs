@@ -18,10 +18,9 @@ mod yaml;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
-use quorate_binlog::ObjectStoreConfig;
-use quorate_coord::settings::{
-    EtcdSettings, LeaderPolicy, MilvusSettings, Settings, SnapshotConfig,
-};
+use quorate_coord::settings::{LeaderPolicy, MilvusSettings, Settings, SnapshotConfig};
+use quorate_etcd_server::EtcdSettings;
+use quorate_objects::ObjectStoreConfig;
 use quorate_replica::RaftConfig;
 use quorate_rpc::TlsFiles;
 

@@ -17,7 +17,7 @@ use tonic::Status;
 use tonic::body::Body;
 use tower::{Layer, Service};
 
-use super::access::AccessRefusal;
+use super::access::{AccessRefusal, Admitted, Credentials};
 use super::host::Host;
 use crate::metrics;
 
@@ -68,8 +68,14 @@ impl Asked {
         }
     }
 
-    fn admit(&self, host: &Host) -> Result<Option<KeyBounds>, AccessRefusal> {
-        host.admit(&self.path, &self.extensions, &self.headers)
+    fn admit(&self, host: &Host) -> Result<Admitted, AccessRefusal> {
+        host.admit(&self.path, self)
+    }
+}
+
+impl Credentials for Asked {
+    fn with_credentials<T>(&self, check: impl FnOnce(&http::Extensions, &HeaderMap) -> T) -> T {
+        check(&self.extensions, &self.headers)
     }
 }
 
@@ -96,13 +102,12 @@ where
 
     fn call(&mut self, mut request: http::Request<Body>) -> Self::Future {
         let path = request.uri().path();
-        let first = self
-            .host
-            .admit(path, request.extensions(), request.headers());
+        let first = self.host.admit(path, &request);
         // Other calls are short, so their callers are checked only once.
         let is_long = Call::to(path).is_open_ended();
         let first = match first {
-            Ok(keys) if !is_long => {
+            Ok(Admitted::Unchecked) => return Box::pin(self.inner.call(request)),
+            Ok(Admitted::Checked(keys)) if !is_long => {
                 note(&mut request, keys);
                 return Box::pin(self.inner.call(request));
             }
@@ -120,7 +125,7 @@ where
                 first => first,
             };
             let keys = match admitted {
-                Ok(keys) => keys,
+                Ok(admitted) => admitted.keys(),
                 Err(refusal) => return Ok(refuse(&refusal, &asked)),
             };
             note(&mut request, keys);

@@ -22,7 +22,7 @@ use tokio::runtime::Handle;
 use tokio::sync::Mutex;
 use tonic::Status;
 
-use super::access::{Access, AccessRefusal, is_password};
+use super::access::{Access, AccessRefusal, Admitted, Credentials, is_password};
 use super::console::cors;
 use super::files::FileBudget;
 use super::replica::Replica;
@@ -214,21 +214,25 @@ impl Host {
         &self.feature_level
     }
 
-    /// Lets a call on the clients' port through, or says why not. Returns what [`Access::admit`] does.
+    /// Admits a client's request, or says why not. Every path of a request ends here: the layers of both client ports,
+    /// the fast path of small etcd requests, and that of forwarded ones.
     pub(super) fn admit(
         &self,
         path: &str,
-        extensions: &Extensions,
-        headers: &HeaderMap,
-    ) -> Result<Option<KeyBounds>, AccessRefusal> {
-        let admitted =
-            self.with_tokens(|tokens| self.access.admit(tokens, path, extensions, headers));
+        request: &impl Credentials,
+    ) -> Result<Admitted, AccessRefusal> {
+        if !self.config.access.enabled {
+            return Ok(Admitted::Unchecked);
+        }
+        let admitted = request.with_credentials(|extensions, headers| {
+            self.with_tokens(|tokens| self.access.admit(tokens, path, extensions, headers))
+        });
         match admitted {
             // Before there is a cluster there is nobody else to ask.
             Err(AccessRefusal::UnknownToken) if path != INIT && !self.is_caught_up() => {
                 Err(AccessRefusal::Behind)
             }
-            admitted => admitted,
+            admitted => admitted.map(Admitted::Checked),
         }
     }
 
@@ -415,6 +419,7 @@ impl Host {
             .await
             .map_err(|error| Status::internal(error.to_string()))?;
         self.coordinator()?
+            .node()
             .set_first_feature_level(request.feature_level);
         Ok(())
     }
@@ -521,7 +526,7 @@ impl Host {
 impl Leadership for Host {
     fn leader(&self) -> LeaderLocation {
         match self.replica() {
-            Some(replica) => match replica.coordinator().leader() {
+            Some(replica) => match replica.coordinator().node().leader() {
                 // Raft names the last leader until there is another one.
                 LeaderLocation::There { .. } if replica.leaderless_for() > self.patience() => {
                     LeaderLocation::Unknown
@@ -537,7 +542,7 @@ impl Leadership for Host {
         Box::pin(async {
             while self.leader() == LeaderLocation::Unknown {
                 if let Some(replica) = self.replica() {
-                    replica.coordinator().settled().await;
+                    replica.coordinator().node().settled().await;
                 }
                 // No event reports that a leader has fallen silent, or answers again.
                 tokio::time::sleep(LOOK).await;

@@ -90,7 +90,7 @@ pub enum ServerError {
     OutOfService(String),
     /// The object store's settings can't be used.
     #[error(transparent)]
-    ObjectStore(#[from] quorate_binlog::BinlogError),
+    ObjectStore(#[from] quorate_objects::BinlogError),
     /// Raft refused its settings.
     #[error("raft settings: {0}")]
     Raft(String),

@@ -2,9 +2,9 @@
 //!
 //! Each limit is a constant beside the check that enforces it; here it is described. A new check needs a new row.
 
-use quorate_coord::etcd::{IMPORTS_MAX, STREAM_WATCHES_MAX};
 use quorate_coord::service::limits::*;
 use quorate_etcd::{COMPARED_KEYS_MAX, READ_ROWS_MAX};
+use quorate_etcd_server::{IMPORTS_MAX, STREAM_WATCHES_MAX};
 use quorate_meta::command::COMMAND_BYTES_MAX;
 use quorate_meta::decide::limits::{
     ACCESS_TOKENS_MAX, ACTIONS_MAX, CHANNELS_MAX, COMPACTION_SEGMENTS_MAX, EVENTS_MAX,

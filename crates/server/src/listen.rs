@@ -28,7 +28,6 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 use tonic::service::{InterceptorLayer, Routes};
 use tower::ServiceBuilder;
-use tower::util::option_layer;
 
 use super::ServerError;
 use super::browser::BrowserLayer;
@@ -196,8 +195,6 @@ async fn serve_clients(
         .layer(without_route)
         .merge(quorate_rpc::health::probe_routes(host.clone()));
     let budget = shared.budget;
-    let access = &host.config().access;
-    let gate = access.enabled.then(|| GateLayer(host.clone()));
     let small = etcd::ForwardedSmallCalls::new(host.clone(), services);
     let relay = RelayLayer::new(closed.clone(), budget.clone()).with_direct(Arc::new(small));
     let service = ServiceBuilder::new()
@@ -209,7 +206,7 @@ async fn serve_clients(
         .layer(JsonLayer)
         .layer(quorate_rpc::unimplemented_layer(env!("CARGO_PKG_VERSION")))
         .layer(CountLayer(host.call_counts().clone()))
-        .layer(option_layer(gate))
+        .layer(GateLayer(host.clone()))
         .layer(shared.forward)
         .layer(StaleLayer(host.clone()))
         .service(Routes::from(router).prepare());

@@ -23,8 +23,8 @@ pub fn missing(config: &Config) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
-    use quorate_binlog::ObjectStoreConfig;
-    use quorate_binlog::open::Secret;
+    use quorate_objects::ObjectStoreConfig;
+    use quorate_objects::open::Secret;
 
     use super::*;
 

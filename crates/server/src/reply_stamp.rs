@@ -56,7 +56,7 @@ where
             // A replica that has just been replaced may still have its epoch.
             if response.extensions().get::<CaughtUp>().is_none()
                 && let Some(replica) = host.replica()
-                && let Some(epoch) = replica.coordinator().epoch()
+                && let Some(epoch) = replica.coordinator().node().serving_term()
             {
                 let machine = replica.coordinator().consensus().store().machine();
                 let map = response.headers_mut();

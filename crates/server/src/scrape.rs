@@ -24,7 +24,7 @@ fn text(host: &Host) -> String {
     let member = host.coordinator();
     if let Ok(coordinator) = &member {
         metrics::raft(&host.status());
-        quorate_coord::metrics::of_replica(coordinator);
+        coordinator.etcd().record_replica_metrics();
     }
     let Some(mut text) = quorate_rpc::health::metrics_text() else {
         return String::new();

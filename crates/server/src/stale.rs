@@ -7,7 +7,7 @@ use std::task::{Context, Poll};
 
 use futures::future::{BoxFuture, Either, FutureExt};
 use quorate_coord::CoordError;
-use quorate_coord::stale_reads::{caught_up, from_memory, staleness};
+use quorate_leadership::own_state::{caught_up, from_memory, staleness};
 use quorate_rpc::forward::CaughtUp;
 use quorate_rpc::stale::FromMemory;
 use tonic::body::Body;

@@ -58,7 +58,9 @@ impl Nemesis {
         let successor = loop {
             let leader = cluster.leader().and_then(|id| cluster.running(id));
             match leader {
-                Some(leader) if leader.coordinator.epoch() > Some(term) => break leader,
+                Some(leader) if leader.coordinator.node().serving_term() > Some(term) => {
+                    break leader;
+                }
                 _ if tokio::time::Instant::now() > deadline => return,
                 _ => tokio::time::sleep(Duration::from_millis(50)).await,
             }

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use quorate_coord::stale_reads::caught_up;
 use quorate_coord::{CoordError, Coordinator};
+use quorate_leadership::own_state::caught_up;
 
 use super::client::Session;
 use super::replica::{Cluster, NoAnswer};

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_coord::stale_reads::from_memory;
+use quorate_leadership::own_state::from_memory;
 use quorate_rpc::Staleness;
 use tokio_util::sync::CancellationToken;
 

@@ -15,6 +15,7 @@ mod columns;
 mod console;
 mod crowds;
 mod etcd_locks;
+mod etcd_paths;
 mod etcd_port;
 mod etcd_users;
 mod events;

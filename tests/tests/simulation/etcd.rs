@@ -47,7 +47,7 @@ async fn put(cluster: &Arc<Cluster>, key: &str, value: u64, lease: i64) {
     };
     ask(cluster, |c| {
         let request = request.clone();
-        async move { c.etcd_put(request).await.map_err(refused) }
+        async move { c.etcd().put(request).await.map_err(refused) }
     })
     .await;
 }
@@ -61,7 +61,9 @@ async fn watch(cluster: &Cluster, id: MemberId, mut watcher: Watcher, last: u64)
         revision,
         ..ResponseHeader::default()
     };
-    let mut messages = replica.etcd_watch(requests, caught_up, header, KeyBounds::all());
+    let mut messages = replica
+        .etcd()
+        .watch(requests, caught_up, header, KeyBounds::all());
     let mut told = Vec::new();
     while told
         .last()
@@ -129,14 +131,14 @@ fn a_lease_has_its_whole_time_again_after_a_change_of_leader() {
                     ttl: TTL,
                     id: LEASE,
                 };
-                c.etcd_lease_grant(request).await.map_err(refused)
+                c.etcd().lease_grant(request).await.map_err(refused)
             })
             .await;
             put(&cluster, "held", 1, LEASE).await;
             // The successor will not know of this renewal.
             tokio::time::sleep(Duration::from_secs(3)).await;
             ask(&cluster, |c| async move {
-                c.etcd_renew_lease(LEASE).await.map_err(refused)
+                c.etcd().renew_lease(LEASE).await.map_err(refused)
             })
             .await;
             let renewed = Instant::now();
@@ -150,7 +152,7 @@ fn a_lease_has_its_whole_time_again_after_a_change_of_leader() {
                         key: "held".into(),
                         ..RangeRequest::default()
                     };
-                    c.etcd_range(request).await.map_err(refused)
+                    c.etcd().range(request).await.map_err(refused)
                 })
                 .await;
                 if read.kvs.is_empty() || renewed.elapsed() > 4 * ttl {

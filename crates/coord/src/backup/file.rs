@@ -12,7 +12,7 @@ use futures::stream::BoxStream;
 use futures::{Stream, StreamExt};
 use object_store::path::Path;
 use object_store::{ObjectStore, ObjectStoreExt, WriteMultipart};
-use quorate_binlog::ObjectStoreConfig;
+use quorate_objects::ObjectStoreConfig;
 use quorate_raft_store::{
     SnapshotCutter, SnapshotScan, SnapshotSummary, SnapshotVerifier, StateHash, snapshot_file_head,
 };

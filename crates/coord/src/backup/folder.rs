@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use object_store::path::Path;
 use object_store::{ObjectStore, ObjectStoreExt};
-use quorate_binlog::ObjectStoreConfig;
+use quorate_objects::ObjectStoreConfig;
 
 use super::local::delete_unfinished;
 use super::{BackupError, SnapshotFile, in_time};

@@ -8,6 +8,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use quorate_leadership::{DRILL_TICKET, RESTORE_TICKET};
 use quorate_meta::command::{Command, encode_entry, unfenced};
 use quorate_meta::{Ts, pb};
 use quorate_raft_store::{
@@ -31,11 +32,6 @@ const REVISIONS_BURNT: u64 = 1_000_000_000;
 /// Milliseconds by which a cluster's timestamps may be ahead of its clock: the window on the log, and the lead of a
 /// leader that is asked for many. Leaders start at their own time or after this, whichever is later.
 const CLOCK_LEAD_MS: u64 = 2000;
-/// The ticket of the pause of garbage collection with which a restored cluster begins. The pause ends when the cluster
-/// has an object store for itself.
-pub(crate) const RESTORE_TICKET: &str = "restore";
-/// The same for a drill, in which the snapshot's cluster goes on. The new one writes nothing into its object store.
-pub(crate) const DRILL_TICKET: &str = "restore-drill";
 
 /// One member the restored cluster begins with.
 #[derive(Clone, Debug, PartialEq, Eq)]

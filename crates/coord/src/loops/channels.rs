@@ -40,7 +40,7 @@ pub(super) async fn run(coordinator: Arc<Coordinator>, scope: Arc<Scope>) {
     loop {
         let idle = coordinator.settings().policy.channel_check_interval;
         let period = next.map_or(idle, |next| next.min(idle));
-        if !super::next_round(&scope, &wakes.channels, period).await {
+        if !scope.next_round(&wakes.channels, period).await {
             return;
         }
         if announced.is_none_or(|at| at.elapsed() >= idle) {

@@ -23,6 +23,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::StreamExt;
+use quorate_leadership::{clocks_behind_ms, correct_clocks};
 use quorate_meta::agreed_time::APART_MS;
 use quorate_meta::pb::TimeRow;
 use quorate_meta::plan::PlanReason;
@@ -30,10 +31,10 @@ use quorate_meta::{CollectionId, RejectReason, Ts};
 use quorate_replica::clock::WallClocks;
 use tokio::time::Instant;
 
-use super::{time, tombstones};
+use super::tombstones;
 use crate::coordinator::Coordinator;
 use crate::error::{CoordError, Result};
-use crate::leader::{ClockGap, ScanKind, Scope};
+use crate::leader::{ScanKind, Scope};
 use crate::metrics;
 use crate::milvus::found_by;
 use crate::outbound::objects::Objects;
@@ -75,7 +76,7 @@ pub(super) async fn run(coordinator: Arc<Coordinator>, scope: Arc<Scope>) {
     let mut period = interval().min(FIRST_ROUND);
     loop {
         scope.looks.set(ScanKind::Garbage, Instant::now() + period);
-        if !super::next_round(&scope, &wakes.gc, period).await {
+        if !scope.next_round(&wakes.gc, period).await {
             return;
         }
         let mut done = GcTotals::default();
@@ -251,12 +252,11 @@ pub(super) fn may_end_tolerances(
 pub(crate) fn judges_ages(
     time: &TimeRow,
     now: Ts,
-    mut shown: WallClocks,
+    shown: WallClocks,
 ) -> std::result::Result<(), Obstacle> {
-    shown.at_most_ms = shown.at_most_ms.or(Some(shown.own_ms));
-    match ClockGap::of(time, now, shown) {
-        ClockGap::Behind(ms) => Err(Obstacle::ClocksBehind { ms }),
-        _ => Ok(()),
+    match clocks_behind_ms(time, now, shown) {
+        Some(ms) => Err(Obstacle::ClocksBehind { ms }),
+        None => Ok(()),
     }
 }
 
@@ -296,7 +296,7 @@ pub(crate) async fn round(
 async fn collect(coordinator: &Coordinator, scope: &Scope, done: &mut GcTotals) -> Result<()> {
     let _single = scope.gc_round.lock().await;
     let gc = Gc::of(coordinator, scope)?;
-    time::correct_clocks(coordinator, scope).await?;
+    correct_clocks(coordinator.node(), scope).await?;
     owner::read_ownership(&gc).await?;
     metrics::GC_ROUNDS.increment(1);
     let condemned = condemn::run(&gc, done).await;
@@ -320,7 +320,7 @@ async fn look_and_collect(
             "the files of the Milvus are no orphans, and its own DataCoord has the metadata",
         )));
     }
-    time::correct_clocks(coordinator, scope).await?;
+    correct_clocks(coordinator.node(), scope).await?;
     match owner::claim_if_known(&gc).await? {
         StoreOwnership::Own(_) => {
             let started = Instant::now();

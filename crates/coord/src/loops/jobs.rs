@@ -72,7 +72,7 @@ async fn run<K: JobKind>(coordinator: &Coordinator, scope: &Scope, kind: K, wake
             jobs.forget().await;
             jobs.kind.settle().await;
         }
-        if !super::next_round(scope, wake, interval).await {
+        if !scope.next_round(wake, interval).await {
             return;
         }
     }

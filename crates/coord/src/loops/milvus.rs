@@ -15,13 +15,13 @@ use tokio::time::Instant;
 
 use crate::alarm::Alarm;
 use crate::coordinator::Coordinator;
-use crate::etcd::EtcdResult;
 use crate::leader::Scope;
 use crate::milvus::{
     LEASE, MilvusKeys, NodeSession, PrefixCopy, Registration, find_strangers, found_by,
     has_collections, has_metadata, is_registered, register, running_nodes, unregister,
     write_registration,
 };
+use quorate_etcd_server::EtcdResult;
 
 /// Time between two rounds. A node of the Milvus is seen, and a gone one missed, after as long at most.
 const ROUND: Duration = Duration::from_millis(250);
@@ -102,7 +102,7 @@ pub(super) async fn run(coordinator: Arc<Coordinator>, scope: Arc<Scope>) {
             drop_abandoned(&coordinator, &scope).await;
             dropped = Some(Instant::now());
         }
-        if !super::next_round(&scope, &never, pause).await {
+        if !scope.next_round(&never, pause).await {
             coordinator.alarms().set(Alarm::Milvus, None);
             return;
         }
@@ -266,7 +266,9 @@ async fn leave(coordinator: &Coordinator, scope: &Scope) -> EtcdResult<Option<St
                 .into(),
         ));
     }
-    let lease = coordinator.etcd_read(|rows| quorate_etcd::lease(rows, LEASE))?;
+    let lease = coordinator
+        .etcd()
+        .read(|rows| quorate_etcd::lease(rows, LEASE))?;
     if lease.is_some() {
         if has_collections(&coordinator.state()) {
             return Ok(Some(

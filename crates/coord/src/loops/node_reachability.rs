@@ -22,7 +22,7 @@ const PARALLEL: usize = 64;
 
 pub(super) async fn run(coordinator: Arc<Coordinator>, scope: Arc<Scope>) {
     let never = tokio::sync::Notify::new();
-    while super::next_round(&scope, &never, ROUND).await {
+    while scope.next_round(&never, ROUND).await {
         let nodes: Vec<(DataNodeId, String, String)> = coordinator
             .state()
             .nodes()

@@ -18,7 +18,7 @@ const ROUND: Duration = Duration::from_millis(250);
 
 pub(super) async fn run(coordinator: Arc<Coordinator>, scope: Arc<Scope>) {
     let never = tokio::sync::Notify::new();
-    while super::next_round(&scope, &never, ROUND).await {
+    while scope.next_round(&never, ROUND).await {
         expire(&coordinator, &scope).await;
         miss(&coordinator, &scope).await;
         scope.speeds.update(&scope.leases);

@@ -14,7 +14,7 @@ pub(super) async fn run(coordinator: Arc<Coordinator>, scope: Arc<Scope>) {
             // A lasting silence is an alarm.
             tracing::debug!(%error, "no time from Milvus's RootCoord");
         }
-        if !super::next_round(&scope, &never, ASK_INTERVAL).await {
+        if !scope.next_round(&never, ASK_INTERVAL).await {
             return;
         }
     }

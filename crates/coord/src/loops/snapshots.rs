@@ -49,7 +49,7 @@ async fn save_when_due(coordinator: &Coordinator, scope: &Scope, interval: Durat
     if let Some(newest) = newest_ms(&kept, &cluster_id) {
         scope.snapshot_saved_ms.store(newest, Ordering::Relaxed);
     }
-    let now_ms = coordinator.clocks_ms();
+    let now_ms = coordinator.node().clocks_ms();
     let due = due_in_ms(&kept, &cluster_id, interval_ms, now_ms);
     tokio::time::sleep(Duration::from_millis(due)).await;
 

@@ -27,7 +27,7 @@ pub(super) async fn run(coordinator: Arc<Coordinator>, scope: Arc<Scope>) {
     loop {
         finish(&coordinator, &scope, &mut done).await;
         forget_tokens(&coordinator, &scope).await;
-        if !super::next_round(&scope, &wakes.drops, SWEEP).await {
+        if !scope.next_round(&wakes.drops, SWEEP).await {
             return;
         }
     }

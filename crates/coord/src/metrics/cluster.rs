@@ -13,7 +13,7 @@ use quorate_runtime::metrics::{
     Declared, Gauge, Label, Metric, Publisher, declare, with_local_recorder,
 };
 
-use super::{COMPACTION_TYPE, collections, declared, etcd};
+use super::{COMPACTION_TYPE, collections, declared};
 use crate::coordinator::Coordinator;
 use crate::leader::Scope;
 use crate::loops::jobs::TIMED_OUT;
@@ -138,7 +138,7 @@ pub fn of_cluster(coordinator: &Coordinator) -> String {
         channels(coordinator);
         ticks(coordinator, &scope);
         compactions(coordinator);
-        etcd::tell(coordinator);
+        coordinator.etcd().record_store_metrics();
     });
     recorder.handle().render() + &scope.flushes.render(&coordinator.state())
 }

@@ -9,8 +9,8 @@ use quorate_meta::state::key::prefix_end;
 
 use super::registration::{LEASE, LEASE_SECONDS};
 use crate::coordinator::Coordinator;
-use crate::etcd::{EtcdError, EtcdResult, change_as_leader};
 use crate::leader::Scope;
+use quorate_etcd_server::{EtcdError, EtcdResult, change_as_leader};
 
 /// Keys read at a time, so that no answer is too large.
 const PAGE: i64 = 5000;
@@ -32,7 +32,7 @@ pub(crate) async fn keys_between(
     };
     let mut found: Vec<KeyValue> = Vec::new();
     loop {
-        let page = coordinator.etcd_range(request.clone()).await?;
+        let page = coordinator.etcd().range(request.clone()).await?;
         found.extend(page.kvs);
         let Some(last) = found.last().filter(|_| page.more) else {
             break;
@@ -71,7 +71,7 @@ pub(crate) async fn names_below(
         limit: most,
         ..Default::default()
     };
-    Ok(coordinator.etcd_range(request).await?.kvs)
+    Ok(coordinator.etcd().range(request).await?.kvs)
 }
 
 /// Deletes all keys with a prefix.
@@ -93,7 +93,7 @@ pub(crate) async fn settle_changes(scope: &Scope) -> EtcdResult<()> {
 
 /// The first session key by which a Milvus finds this cluster, whatever its root path.
 pub(crate) async fn found_by(coordinator: &Coordinator) -> EtcdResult<Option<String>> {
-    let keys = coordinator.etcd_search(|rows| lease_keys(rows, LEASE));
+    let keys = coordinator.etcd().search(|rows| lease_keys(rows, LEASE));
     let first = keys.await?.into_iter().next();
     Ok(first.map(|key| String::from_utf8_lossy(&key).into_owned()))
 }
@@ -114,7 +114,9 @@ pub(crate) async fn write_registration(scope: &Scope, txn: TxnRequest) -> EtcdRe
 
 /// Deletes the session keys, all at once: from then on their Milvus looks for another DataCoord.
 pub(crate) async fn unregister(coordinator: &Coordinator, scope: &Scope) -> EtcdResult<()> {
-    let lease = coordinator.etcd_read(|rows| quorate_etcd::lease(rows, LEASE))?;
+    let lease = coordinator
+        .etcd()
+        .read(|rows| quorate_etcd::lease(rows, LEASE))?;
     if lease.is_none() {
         return Ok(());
     }

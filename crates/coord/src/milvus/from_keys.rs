@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use prost::Message;
-use quorate_binlog::IndexPath;
 use quorate_meta::model::{Level, Segment, SegmentState, StreamPosition};
 use quorate_meta::pb::{self, BuildState, LogKind};
 use quorate_meta::validation::path::log_path;
 use quorate_meta::{CollectionId, PartitionId, SegmentId, Ts};
+use quorate_objects::IndexPath;
 use quorate_rpc::proto::milvus::common::{IndexState, KeyValuePair};
 use quorate_rpc::proto::milvus::data::{FieldBinlog, SegmentInfo};
 use quorate_rpc::proto::milvus::msg::MsgPosition;

@@ -6,7 +6,7 @@ use quorate_meta::model::channel::belongs_to_root_coord;
 use super::calls::{found_by, names_below};
 use super::keys::{MilvusKeys, table};
 use crate::coordinator::Coordinator;
-use crate::etcd::EtcdResult;
+use quorate_etcd_server::EtcdResult;
 
 /// Whether there are collections of a Milvus.
 pub(crate) fn has_collections(state: &State) -> bool {

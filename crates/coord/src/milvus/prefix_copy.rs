@@ -6,7 +6,7 @@ use quorate_replica::machine::events::{EventFollower, WatchKeys};
 
 use super::calls::{keys_below, names_below};
 use crate::coordinator::Coordinator;
-use crate::etcd::EtcdResult;
+use quorate_etcd_server::EtcdResult;
 
 /// The keys with a prefix, as they were read last.
 pub(crate) struct PrefixCopy {

@@ -1,6 +1,6 @@
 //! The object store, as Milvus's nodes are told of it.
 
-use quorate_binlog::ObjectStoreConfig;
+use quorate_objects::ObjectStoreConfig;
 use quorate_rpc::proto::milvus::index::StorageConfig;
 
 /// What Milvus's paths begin with: the folder, or the prefix in the bucket.
@@ -46,7 +46,7 @@ pub(crate) fn to_storage_config(store: &ObjectStoreConfig) -> StorageConfig {
 
 #[cfg(test)]
 mod tests {
-    use quorate_binlog::open::Secret;
+    use quorate_objects::open::Secret;
 
     use super::*;
 

@@ -8,11 +8,11 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use prost::Message;
-use quorate_binlog::IndexPath;
 use quorate_etcd::api::{DeleteRangeRequest, PutRequest, RangeRequest};
 use quorate_etcd::log::command::Command as Change;
 use quorate_meta::DataNodeId;
 use quorate_meta::pb::NodeRole;
+use quorate_objects::IndexPath;
 use quorate_rpc::proto::milvus::common::StateCode;
 use quorate_rpc::proto::milvus::data;
 use quorate_rpc::proto::milvus::data::{
@@ -27,9 +27,9 @@ use tokio::time::Instant;
 
 use super::{DataNodes, NodeError};
 use crate::coordinator::Coordinator;
-use crate::etcd::change_as_leader;
 use crate::leader::Scope;
 use crate::milvus::{INDEX_VERSION, MilvusKeys, store_root, to_storage_config};
+use quorate_etcd_server::change_as_leader;
 
 /// Passes calls on, and translates those to the nodes of a Milvus.
 pub(crate) struct MilvusNodes {
@@ -80,7 +80,7 @@ impl MilvusNodes {
             change(&scope, Change::DeleteRange(left)).await?;
         }
         info.assignment_epoch = 0;
-        info.start_ts = i64::try_from(coordinator.clocks_ms() / 1000).unwrap_or(i64::MAX);
+        info.start_ts = i64::try_from(coordinator.node().clocks_ms() / 1000).unwrap_or(i64::MAX);
         let put = PutRequest {
             key: key.into(),
             value: info.encode_to_vec().into(),
@@ -161,7 +161,7 @@ async fn read_watch(
         key: key.to_owned().into(),
         ..Default::default()
     };
-    let found = coordinator.etcd_range(request).await;
+    let found = coordinator.etcd().range(request).await;
     let found = found.map_err(|error| error.to_string())?.kvs;
     let Some(kv) = found.into_iter().next() else {
         return Ok(None);

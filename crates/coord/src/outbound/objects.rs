@@ -11,8 +11,8 @@ use futures::StreamExt;
 use futures::stream::BoxStream;
 use object_store::path::Path;
 use object_store::{ObjectStore, ObjectStoreExt};
-use quorate_binlog::owner::MARKER;
-use quorate_binlog::{BinlogError, ObjectStoreConfig, OwnerMarker, StoreOwner};
+use quorate_objects::owner::MARKER;
+use quorate_objects::{BinlogError, ObjectStoreConfig, OwnerMarker, StoreOwner};
 use quorate_rpc::with_causes;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -21,7 +21,7 @@ use tokio_stream::wrappers::ReceiverStream;
 const LISTED_AHEAD: usize = 1024;
 
 /// The object from which the store's time is read.
-const CLOCK: &str = quorate_binlog::owner::SCRATCH;
+const CLOCK: &str = quorate_objects::owner::SCRATCH;
 
 /// Why a request to the object store failed; the next round is the retry.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -21,9 +21,10 @@ use super::segment_ids;
 use crate::coordinator::Coordinator;
 use crate::error::{CoordError, Result};
 use crate::leader::NodeOrder;
+use crate::leader_notes::LeaderNotes;
 use crate::milvus::server_id;
-use crate::stale_reads::{LeaderNotes, staleness};
 use crate::wire::{self, hex};
+use quorate_leadership::own_state::staleness;
 
 /// Segments in a page, unless the request says how many.
 const PAGE: usize = 10_000;
@@ -78,7 +79,7 @@ impl Coordinator {
                 .collect(),
             version: env!("CARGO_PKG_VERSION").into(),
             // A leader that has just heard of its successor still serves for a moment, in the earlier term.
-            leading: self.epoch() == Some(raft.term),
+            leading: self.node().serving_term() == Some(raft.term),
             collections: counts.collections as u64,
             segments: counts.segments as u64,
             channels: counts.channels as u64,

@@ -27,9 +27,9 @@ use quorate_rpc::proto::quorate::collection::{
 use super::answer::{IN_PAGES, Listing};
 use crate::coordinator::Coordinator;
 use crate::error::{CoordError, Result};
-use crate::stale_reads::is_caught_up;
 use crate::wire;
 use crate::wire::schema_of;
+use quorate_leadership::own_state::is_caught_up;
 
 /// The word for a partition in messages. Partitions have a rule of their own for names.
 pub(super) const PARTITION: &str = "partition";

@@ -133,9 +133,12 @@ impl Coordinator {
         let command = Command::NoteReplicas(pb::NoteReplicas { replicas });
         let stamped = fenced(scope.term, scope.clock.stamp(), command);
         // It is refused as long as not every replica knows events.
-        if matches!(self.proposer().dry_run(&stamped)?, CommandOutcome::Done(_)) {
+        if matches!(
+            self.node().proposer().dry_run(&stamped)?,
+            CommandOutcome::Done(_)
+        ) {
             // An alarm may be about full disks.
-            self.proposer().propose_essential(stamped).await?;
+            self.node().proposer().propose_essential(stamped).await?;
         }
         Ok(())
     }

@@ -16,7 +16,7 @@ use quorate_rpc::status;
 use super::info::check_id_count;
 use super::segment_ids;
 use crate::coordinator::Coordinator;
-use crate::error::{CoordError, Result};
+use crate::error::{CoordError, Result, no_segment};
 use crate::leader::Scope;
 use crate::leader::grants::SealGuard;
 use crate::loops::seal_of;
@@ -146,7 +146,7 @@ impl Coordinator {
             for id in slice {
                 let segment = state.segment(*id);
                 if segment.is_none_or(|segment| segment.collection != collection) {
-                    return Err(CoordError::no_segment(*id));
+                    return Err(no_segment(*id));
                 }
             }
             Ok(())

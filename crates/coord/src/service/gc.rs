@@ -17,11 +17,11 @@ use quorate_rpc::proto::quorate::admin::{
 };
 use quorate_rpc::status::{self, Code};
 
-use crate::backup::{DRILL_TICKET, RESTORE_TICKET};
 use crate::coordinator::Coordinator;
 use crate::error::{CoordError, Result};
 use crate::leader::Scope;
 use crate::loops::gc::{self, GcTotals, OrphanScan, StoreOwnership};
+use quorate_leadership::{DRILL_TICKET, RESTORE_TICKET};
 
 /// Most segments that a plan names.
 const NAMED_MAX: usize = 10_000;

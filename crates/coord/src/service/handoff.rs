@@ -117,7 +117,7 @@ impl<L: Fn() -> Duration + Send + Sync> Follower<L> {
     /// Serves the reader until the end. If `list` has a reason for it, a listing comes first.
     async fn follow(mut self, list: Option<&str>) -> Step<std::convert::Infallible> {
         let mut changes = self.coordinator.handoffs().changes();
-        let stopping = self.coordinator.stopping().clone();
+        let stopping = self.coordinator.node().stopping().clone();
         let mut pulse = interval_at(Instant::now() + PULSE, PULSE);
         pulse.set_missed_tick_behavior(MissedTickBehavior::Delay);
         if let Some(reason) = list {
@@ -251,7 +251,7 @@ impl<L: Fn() -> Duration + Send + Sync> Follower<L> {
 
     async fn deliver(&self, message: std::result::Result<WatchResponse, Status>) -> Step<()> {
         let stalled = async {
-            let stopping = self.coordinator.stopping().cancelled();
+            let stopping = self.coordinator.node().stopping().cancelled();
             if timeout(STALL_TIMEOUT, stopping).await.is_ok() {
                 tokio::time::sleep(LAST_WORD).await;
             }

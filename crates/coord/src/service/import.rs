@@ -24,7 +24,7 @@ use quorate_rpc::status::{self, Code};
 
 use super::info::check_id_count;
 use crate::coordinator::Coordinator;
-use crate::error::{CoordError, Result};
+use crate::error::{CoordError, Result, no_segment};
 use crate::outbound::{base_for, registered_endpoint};
 
 /// Most bulk inserts that data nodes are working on.
@@ -85,7 +85,7 @@ impl Coordinator {
             base: base_for(node.id),
             ..request
         };
-        let stopping = self.stopping().clone();
+        let stopping = self.node().stopping().clone();
         tokio::spawn(quorate_runtime::tasks::run_once("import", async move {
             let _held = place;
             let imported = tokio::select! {
@@ -178,7 +178,7 @@ impl Coordinator {
         let (id, channel) = (SegmentId(request.segment_id), &request.channel_name);
         let state = self.state();
         let Some(segment) = state.healthy_segment(id) else {
-            return Err(CoordError::no_segment(id));
+            return Err(no_segment(id));
         };
         if !segment.is_importing || *segment.channel != **channel {
             return Err(CoordError::Invalid(format!(

@@ -3,12 +3,12 @@
 
 mod progress;
 
-use quorate_binlog::FieldType;
-use quorate_index::IndexParams;
 use quorate_meta::command::Command;
 use quorate_meta::pb::{self, BuildState, IndexRow};
 use quorate_meta::text::truncate;
 use quorate_meta::{CollectionId, RejectReason, SegmentId, State, feature};
+use quorate_objects::FieldType;
+use quorate_objects::IndexParams;
 use quorate_rpc::proto::milvus::common::{self, IndexState, KeyValuePair};
 use quorate_rpc::proto::milvus::index::{
     CreateIndexRequest, DescribeIndexRequest, DescribeIndexResponse, DropIndexRequest,
@@ -24,10 +24,10 @@ use super::info::check_id_count;
 use super::limits::NAME_BYTES_MAX;
 use super::segment_ids;
 use crate::coordinator::Coordinator;
-use crate::error::{CoordError, Result};
+use crate::error::{CoordError, Result, no_segment};
+use crate::leader_notes::LeaderNotes;
 use crate::metrics;
 use crate::milvus::{INDEX_VERSION, store_root};
-use crate::stale_reads::LeaderNotes;
 use crate::wire::schema_of;
 use progress::{IndexProgress, Over, fail_reason};
 
@@ -36,7 +36,7 @@ impl Coordinator {
     /// The index is built afterwards, segment by segment.
     ///
     /// # Errors
-    /// Data nodes cannot build it (`quorate_index::params` has what they can), the field does not exist, it has
+    /// Data nodes cannot build it (`quorate_objects::index_params` has what they can), the field does not exist, it has
     /// another index or the name is taken, `CollectionNotFound`, some replicas are of an earlier release, or
     /// this replica does not lead.
     pub async fn create_index(&self, request: CreateIndexRequest) -> Result<common::Status> {
@@ -254,7 +254,7 @@ impl Coordinator {
             match (state.segment(id), state.build_of(id, index.index_id)) {
                 (None, _) => {
                     told.set_state(IndexState::None);
-                    told.fail_reason = CoordError::no_segment(id).to_string();
+                    told.fail_reason = no_segment(id).to_string();
                 }
                 (Some(_), None) => told.set_state(IndexState::Unissued),
                 (Some(_), Some(build)) => {

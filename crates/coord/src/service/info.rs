@@ -19,9 +19,9 @@ use quorate_rpc::status;
 use super::answer::AnswerRoom;
 use super::{at_most, collections, segment_ids};
 use crate::coordinator::Coordinator;
-use crate::error::{CoordError, Result};
-use crate::stale_reads::staleness;
+use crate::error::{CoordError, Result, no_segment};
 use crate::wire;
+use quorate_leadership::own_state::staleness;
 
 /// Most segments in one request.
 pub const SEGMENTS_MAX: usize = 100_000;
@@ -88,7 +88,7 @@ impl Coordinator {
         } else {
             state.healthy_segment(id)
         };
-        let segment = segment.ok_or_else(|| CoordError::no_segment(id))?;
+        let segment = segment.ok_or_else(|| no_segment(id))?;
         // A segment that was just opened has no files, so the disk need not be read.
         let is_new = segment.files == 0 && segment.rows == 0;
         let files = if is_new {
@@ -118,9 +118,7 @@ impl Coordinator {
         state: &'a State,
         id: SegmentId,
     ) -> Result<(&'a Segment, Vec<pb::BinlogRef>)> {
-        let segment = state
-            .healthy_segment(id)
-            .ok_or_else(|| CoordError::no_segment(id))?;
+        let segment = state.healthy_segment(id).ok_or_else(|| no_segment(id))?;
         Ok((segment, self.files_of(id)?))
     }
 
@@ -138,7 +136,7 @@ impl Coordinator {
     /// States of segments; an unknown one is `NotExist`, with a status of its own.
     ///
     /// # Errors
-    /// This replica does not lead. `SegmentNotFound` for an unknown one in a stale answer (`stale_reads`).
+    /// This replica does not lead. `SegmentNotFound` for an unknown one in a stale answer (`own_state`).
     pub async fn get_segment_states(
         &self,
         request: GetSegmentStatesRequest,
@@ -157,11 +155,11 @@ impl Coordinator {
                     end_position: segment.dml_position().as_ref().map(wire::to_position),
                     status: Some(status::ok()),
                 },
-                None if staleness().is_some() => return Err(CoordError::no_segment(id)),
+                None if staleness().is_some() => return Err(no_segment(id)),
                 None => SegmentStateInfo {
                     segment_id: id.0,
                     state: SegmentState::NotExist.into(),
-                    status: Some(CoordError::no_segment(id).to_body()),
+                    status: Some(no_segment(id).to_body()),
                     ..Default::default()
                 },
             })
@@ -176,7 +174,7 @@ impl Coordinator {
     /// collection has none of either, as in Milvus.
     ///
     /// # Errors
-    /// This replica does not lead. `CollectionNotFound` for an unknown one in a stale answer (`stale_reads`).
+    /// This replica does not lead. `CollectionNotFound` for an unknown one in a stale answer (`own_state`).
     pub async fn get_recovery_info_v2(
         &self,
         request: GetRecoveryInfoRequestV2,

@@ -15,7 +15,7 @@ const SLICE: usize = 200;
 impl Coordinator {
     /// How many log entries this replica has proposed since its start, and how long they took altogether.
     pub fn proposed(&self) -> (u64, Duration) {
-        self.proposer().times().sums()
+        self.node().proposer().times().sums()
     }
 
     /// Bytes of rows that data nodes hold in memory, by their heartbeats; 0 unless this replica leads.

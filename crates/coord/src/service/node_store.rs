@@ -8,11 +8,11 @@ use quorate_meta::command::Command;
 use quorate_meta::{RejectReason, feature, pb};
 use quorate_rpc::proto::quorate::node::{RegisterRequest, RegisterResponse};
 
-use crate::backup::{DRILL_TICKET, RESTORE_TICKET};
 use crate::coordinator::Coordinator;
 use crate::error::{CoordError, Result};
 use crate::leader::Scope;
 use crate::loops::gc::StoreOwnership;
+use quorate_leadership::{DRILL_TICKET, RESTORE_TICKET};
 
 /// What the leader knows of the cluster's object store.
 struct Known {

@@ -70,7 +70,9 @@ impl Coordinator {
             ));
         }
         // A Milvus may still find this replica although it lacks the setting.
-        let lease = self.etcd_read(|rows| quorate_etcd::lease(rows, milvus::LEASE));
+        let lease = self
+            .etcd()
+            .read(|rows| quorate_etcd::lease(rows, milvus::LEASE));
         if self.settings().milvus.is_on() || lease.is_ok_and(|lease| lease.is_some()) {
             return Err(CoordError::Invalid(
                 "this cluster serves a Milvus with its own data nodes (quorate.milvus.rootPath); start \

@@ -78,7 +78,7 @@ impl Coordinator {
             key: keys.session("rootcoord").into(),
             ..Default::default()
         };
-        let found = self.etcd_range(request).await;
+        let found = self.etcd().range(request).await;
         let found = found.map_err(|error| error.to_string())?.kvs;
         let address = found.first().and_then(|kv| session_address(&kv.value));
         address.ok_or_else(|| "Milvus has no running RootCoord".to_owned())

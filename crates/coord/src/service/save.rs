@@ -12,7 +12,7 @@ use quorate_rpc::status;
 
 use super::{POSITIONS_MAX, at_most, source_of};
 use crate::coordinator::Coordinator;
-use crate::error::{CoordError, Result};
+use crate::error::{CoordError, Result, no_segment};
 use crate::{metrics, reported_logs, wire};
 
 /// Most log files in one save. Applying them takes every replica some 20 milliseconds.
@@ -146,7 +146,7 @@ fn ignored(request: &SaveBinlogPathsRequest) -> Result<pb::SaveBinlogs> {
     if request.row_ranges.is_empty() {
         return Ok(addressed(request));
     }
-    Err(CoordError::no_segment(SegmentId(request.segment_id)))
+    Err(no_segment(SegmentId(request.segment_id)))
 }
 
 /// A save with its sender and its segment, but without files.

@@ -1,55 +1,32 @@
 //! Exports this replica's state as a snapshot, to be kept elsewhere.
-//!
-//! Invariants: writes go on meanwhile. Few snapshots are read at a time. A snapshot whose reader has gone
-//! or stalled is given up, so that its files do not stay on the disk.
 
 use std::time::Duration;
 
 use futures::StreamExt;
 use futures::stream::{self, BoxStream};
+use quorate_leadership::snapshots::in_time;
 use quorate_raft_store::{SnapshotExport, SnapshotOrigin};
 use quorate_rpc::proto::quorate::admin::{SaveSnapshotRequest, SaveSnapshotResponse};
-use tokio::sync::{OwnedSemaphorePermit, mpsc};
-use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 
 use crate::coordinator::Coordinator;
 use crate::error::{CoordError, Result};
 
-/// Snapshots read at a time on one replica.
-pub const SNAPSHOTS_MAX: usize = 2;
 /// How long a replica that is behind may take to apply the requested log index.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(30);
-/// Frames buffered for a reader.
-const AHEAD: usize = 1;
-/// How long a reader may take for one frame.
-const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Frames on their way to a client.
 pub type SnapshotStream = BoxStream<'static, std::result::Result<SaveSnapshotResponse, Status>>;
 
 impl Coordinator {
-    /// Lets the caller read a snapshot until this is dropped.
-    ///
-    /// # Errors
-    /// Too many snapshots are being read already.
-    pub(crate) fn snapshot_permit(&self) -> Result<OwnedSemaphorePermit> {
-        let permit = self.snapshots().clone().try_acquire_owned();
-        permit.map_err(|_| {
-            CoordError::Overloaded(format!(
-                "{SNAPSHOTS_MAX} snapshots of this replica are being read already"
-            ))
-        })
-    }
-
     /// Reads the current state. Also returns the time of that, in milliseconds since the Unix epoch.
     ///
     /// # Errors
     /// Too many snapshots are being read already, or the disk failed.
     pub(crate) async fn read_snapshot(&self) -> Result<(u64, SnapshotExport)> {
-        let permit = self.snapshot_permit()?;
+        let permit = self.node().snapshot_permit()?;
         let failed = |error: std::io::Error| CoordError::Internal(format!("snapshot: {error}"));
-        let created_ms = self.clocks_ms();
+        let created_ms = self.node().clocks_ms();
         let origin = SnapshotOrigin {
             cluster_id: self.consensus().cluster_id(),
             created_ms,
@@ -89,43 +66,4 @@ impl Coordinator {
         let messages = stream::once(std::future::ready(Ok(first))).chain(frames);
         Ok(in_time(messages.boxed()))
     }
-}
-
-/// Passes messages on, until the reader takes too long for one of them.
-pub(crate) fn in_time<T: Send + 'static>(
-    mut messages: BoxStream<'static, std::result::Result<T, Status>>,
-) -> BoxStream<'static, std::result::Result<T, Status>> {
-    let (sender, receiver) = mpsc::channel(AHEAD);
-    tokio::spawn(quorate_runtime::tasks::run_once(
-        "snapshot-read",
-        async move {
-            loop {
-                let message = tokio::select! {
-                    message = messages.next() => message,
-                    // The reader has gone.
-                    () = sender.closed() => None,
-                };
-                let Some(message) = message else {
-                    return;
-                };
-                match tokio::time::timeout(STALL_TIMEOUT, sender.send(message)).await {
-                    Ok(Ok(())) => {}
-                    // The reader has gone.
-                    Ok(Err(_)) => return,
-                    Err(_) => {
-                        tracing::warn!(
-                            "whoever saves a snapshot takes nothing any more; giving it up"
-                        );
-                        return;
-                    }
-                }
-            }
-        },
-    ));
-    // Otherwise all that is ready would be sent at once, on a thread that writes need, too.
-    let one_by_one = |message| async {
-        tokio::task::yield_now().await;
-        message
-    };
-    ReceiverStream::new(receiver).then(one_by_one).boxed()
 }

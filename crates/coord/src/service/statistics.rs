@@ -16,14 +16,14 @@ use quorate_rpc::status;
 use super::{at_most, collections};
 use crate::coordinator::Coordinator;
 use crate::error::Result;
-use crate::stale_reads::staleness;
+use quorate_leadership::own_state::staleness;
 
 impl Coordinator {
     /// Saved rows of a collection. As in Milvus, deleted ones count until they are compacted away, and an unknown
     /// collection has none.
     ///
     /// # Errors
-    /// This replica does not lead. `CollectionNotFound` for an unknown one in an answer [from memory](crate::stale_reads).
+    /// This replica does not lead. `CollectionNotFound` for an unknown one in an answer [from memory](quorate_leadership::own_state).
     pub async fn get_collection_statistics(
         &self,
         request: GetCollectionStatisticsRequest,

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_binlog::ObjectStoreConfig;
+use quorate_objects::ObjectStoreConfig;
 
 /// Which snapshots are kept outside the cluster.
 #[derive(Clone, Debug, PartialEq)]

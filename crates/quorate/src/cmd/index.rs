@@ -1,8 +1,8 @@
 //! `quorate index`: create, list, show, drop and restore indexes.
 
-use quorate_binlog::FieldType;
-use quorate_index::Metric;
-use quorate_index::params::supported;
+use quorate_objects::FieldType;
+use quorate_objects::Metric;
+use quorate_objects::index_params::supported;
 use quorate_rpc::proto::milvus::common::{IndexState, KeyValuePair};
 use quorate_rpc::proto::milvus::index::{
     CreateIndexRequest, DescribeIndexRequest, DropIndexRequest, IndexInfo,

@@ -6,9 +6,9 @@ use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use quorate_local_cluster::LAB;
-
 use crate::error::CliError;
+
+const LAB: &str = "quorate-lab";
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {

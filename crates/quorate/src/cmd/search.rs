@@ -16,7 +16,7 @@ use std::path::PathBuf;
 
 use quorate_binlog::{ColumnData, Field, IndexPath};
 use quorate_index::params::supported;
-use quorate_index::{K_MAX, Metric, Vectors};
+use quorate_index::{Distance, K_MAX, Metric, Vectors};
 use quorate_ingest::CollectionSnapshot;
 use quorate_rpc::proto::milvus::index::{
     DescribeIndexRequest, GetIndexInfoRequest, IndexFilePathInfo, IndexInfo,

@@ -6,8 +6,8 @@ mod save;
 mod status;
 mod target;
 
-use quorate_binlog::ObjectStoreConfig;
 use quorate_coord::backup::{BackupError, SnapshotFile};
+use quorate_objects::ObjectStoreConfig;
 use quorate_raft_store::{SnapshotSummary, StateHash, TableHash};
 use quorate_replica::machine::table_name;
 use quorate_rpc::proto::quorate::admin;

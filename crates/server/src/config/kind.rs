@@ -5,9 +5,9 @@ use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use quorate_binlog::open::Secret;
 use quorate_meta::plan::node_shortage::Needed;
 use quorate_meta::plan::property::{ANY_SHARE, ANY_SIZE, ANY_TIME, Unit};
+use quorate_objects::open::Secret;
 use quorate_rpc::access::CertificateRoles;
 
 use super::access::hosts;

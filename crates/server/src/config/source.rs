@@ -5,7 +5,7 @@ use std::ffi::OsString;
 use std::fmt;
 use std::path::{Path, PathBuf};
 
-use quorate_binlog::open::without_login;
+use quorate_objects::open::without_login;
 
 use super::Config;
 use super::keys::{KEYS, Key, milvus_keys};

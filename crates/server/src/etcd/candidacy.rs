@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_coord::etcd::EtcdError;
 use quorate_etcd::{Candidate, enter};
+use quorate_etcd_server::EtcdError;
 use quorate_runtime::tasks::run_once;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
@@ -108,12 +108,17 @@ impl Candidacy {
     async fn wait(&self, candidate: &Candidate) -> Result<i64, Status> {
         let told = |error: EtcdError| error.to_grpc();
         let coordinator = self.host.coordinator()?;
-        if coordinator.etcd_wait_turn(candidate).await.map_err(told)? {
+        if coordinator
+            .etcd()
+            .wait_turn(candidate)
+            .await
+            .map_err(told)?
+        {
             return Ok(candidate.claimed);
         }
         // The lease may have ended elsewhere.
         self.host.catch_up().await?;
-        let own = coordinator.etcd_range(candidate.own_key()).await;
+        let own = coordinator.etcd().range(candidate.own_key()).await;
         let own = own.map_err(told)?;
         if !candidate.is_there(&own.kvs) {
             return Err(Status::unknown(self.lost));

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
-use http::{HeaderMap, HeaderName, Method, Request};
+use http::{Extensions, HeaderMap, HeaderName, Method, Request};
 use quorate_etcd::KeyBounds;
 use quorate_rpc::etcd::{Words, is_unled};
 use quorate_rpc::forward::{LeaderLocation, Leadership};
@@ -25,6 +25,7 @@ use tokio::task::yield_now;
 use tonic::Status;
 
 use super::token_header::move_token;
+use crate::access::Credentials;
 use crate::browser::is_browser;
 use crate::grpc::{Services, SmallCall};
 use crate::host::Host;
@@ -231,7 +232,7 @@ struct OfCaller {
 
 impl Express for OfCaller {
     fn take(&mut self, mut call: WholeCall) -> Option<WholeCall> {
-        let Some((small, keys, share)) = self.admit(&mut call.request) else {
+        let Some((small, keys, share)) = self.prepare(&mut call.request) else {
             return Some(call);
         };
         let waiting = Waiting {
@@ -248,7 +249,7 @@ impl Express for OfCaller {
 
 impl OfCaller {
     /// What it takes to answer a request; none if it takes the usual way.
-    fn admit(
+    fn prepare(
         &self,
         request: &mut Request<Bytes>,
     ) -> Option<(SmallCall, Option<KeyBounds>, SmallShare)> {
@@ -261,19 +262,37 @@ impl OfCaller {
         }
         let small = SmallCall::read(request.uri().path(), request.body())?;
         move_token(request.headers_mut());
-        let keys = match host.config().access.enabled {
-            false => None,
-            true => {
-                request.extensions_mut().insert((*self.caller).clone());
-                let (path, extensions) = (request.uri().path(), request.extensions());
-                host.admit(path, extensions, request.headers()).ok()?
-            }
+        let sent = Sent {
+            caller: &self.caller,
+            headers: request.headers(),
         };
+        let keys = host.admit(request.uri().path(), &sent).ok()?.keys();
         let share = self
             .calls
             .budget
             .share(Some(&self.caller), request.body().len());
         Some((small, keys, share?))
+    }
+}
+
+/// A request that a client has sent over its own connection.
+struct Sent<'a> {
+    caller: &'a Caller,
+    headers: &'a HeaderMap,
+}
+
+impl Credentials for Sent<'_> {
+    fn with_credentials<T>(&self, check: impl FnOnce(&Extensions, &HeaderMap) -> T) -> T {
+        let mut extensions = Extensions::new();
+        extensions.insert(self.caller.clone());
+        check(&extensions, self.headers)
+    }
+}
+
+impl Credentials for DirectCall<'_> {
+    fn with_credentials<T>(&self, check: impl FnOnce(&Extensions, &HeaderMap) -> T) -> T {
+        let (extensions, headers) = self.origin();
+        check(&extensions, &headers)
     }
 }
 
@@ -297,14 +316,7 @@ impl DirectCalls for ForwardedSmallCalls {
         }
         let small =
             SmallCall::read(call.path(), call.body()).filter(|small| !small.only_reads())?;
-        let keys = match self.host.config().access.enabled {
-            false => None,
-            true => {
-                let (extensions, headers) = call.origin();
-                let admitted = self.host.admit(call.path(), &extensions, &headers);
-                admitted.ok()?
-            }
-        };
+        let keys = self.host.admit(call.path(), call).ok()?.keys();
         let services = self.services.clone();
         Some(async move { services.answer_small(small, keys).await }.boxed())
     }

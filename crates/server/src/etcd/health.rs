@@ -98,7 +98,7 @@ fn is_verbose(query: &str) -> bool {
 
 /// Reads from this replica's own rows.
 fn read(host: &Host) -> Result<(), Status> {
-    let head = host.coordinator()?.etcd_head();
+    let head = host.coordinator()?.etcd().head();
     head.map_err(|error| error.to_grpc())?;
     Ok(())
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use quorate_coord::Coordinator;
-use quorate_coord::etcd::EtcdError;
+use quorate_etcd_server::EtcdError;
 use quorate_raft_store::MemberId;
 use quorate_rpc::PeerLink;
 use quorate_rpc::answer_wait;
@@ -36,7 +36,7 @@ pub(crate) async fn read_index(coordinator: &Coordinator) -> Result<ReadIndexRes
 
 /// Renews a lease as the leader. Returns its new time to live in seconds; 0 = there is no such lease.
 pub(crate) async fn renew_lease(coordinator: &Coordinator, id: i64) -> Result<i64, Status> {
-    let renewed = coordinator.etcd_renew_lease(id).await;
+    let renewed = coordinator.etcd().renew_lease(id).await;
     renewed.map_err(|error| error.to_grpc())
 }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::StreamExt;
-use quorate_coord::etcd::{client_status, no_leader};
+use quorate_etcd_server::{client_status, no_leader};
 use quorate_rpc::channel::{ChannelOptions, MAX_ENCODE_BYTES, MAX_REQUEST_BYTES, server_settings};
 use quorate_rpc::etcd::{EtcdLayer, NoRoomLayer, Words};
 use quorate_rpc::json::etcd::EtcdJsonLayer;
@@ -27,7 +27,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 use tonic::service::Routes;
 use tower::ServiceBuilder;
-use tower::util::{MapRequestLayer, option_layer};
+use tower::util::MapRequestLayer;
 
 use super::admission::EtcdAdmission;
 use super::express::SmallCalls;
@@ -133,8 +133,6 @@ pub(crate) async fn serve(
         shared.budget.clone(),
         WORDS,
     );
-    let gate = host.config().access.enabled;
-    let gate = gate.then(|| GateLayer(host.clone()));
     let mut settings = server_settings(&options);
     settings.calls_max = CALLS_MAX;
     settings.given_up_max = CALLS_MAX;
@@ -151,7 +149,7 @@ pub(crate) async fn serve(
         })
         .layer(quorate_rpc::unimplemented_layer(env!("CARGO_PKG_VERSION")))
         .layer(CountLayer(host.call_counts().clone()))
-        .layer(option_layer(gate))
+        .layer(GateLayer(host.clone()))
         .layer(EtcdLayer::new(host.clone(), door.is_open(), WORDS))
         .layer(shared.forward)
         .service(Routes::from(router).prepare());

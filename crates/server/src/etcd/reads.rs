@@ -4,7 +4,7 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use quorate_coord::CoordError;
-use quorate_coord::etcd::EtcdError;
+use quorate_etcd_server::EtcdError;
 use tonic::Status;
 
 use super::leader_questions::ReadIndex;

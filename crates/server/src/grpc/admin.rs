@@ -292,7 +292,7 @@ impl Admin for Services {
     ) -> Answer<admin::BeginEtcdImportResponse> {
         self.audited(done, request, |request| async move {
             let revision = request.into_inner().revision;
-            let begun = self.host.coordinator()?.etcd_begin_import(revision).await;
+            let begun = self.host.coordinator()?.etcd().begin_import(revision).await;
             begun.map_err(|error| error.to_grpc())?;
             Ok(Response::new(admin::BeginEtcdImportResponse {}))
         })
@@ -304,7 +304,7 @@ impl Admin for Services {
         request: Request<admin::ImportEtcdRequest>,
     ) -> Answer<admin::ImportEtcdResponse> {
         let imports = request.into_inner().imports;
-        let imported = self.host.coordinator()?.etcd_import(imports).await;
+        let imported = self.host.coordinator()?.etcd().import(imports).await;
         imported.map_err(|error| error.to_grpc())?;
         Ok(Response::new(admin::ImportEtcdResponse {}))
     }

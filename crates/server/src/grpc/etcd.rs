@@ -1,4 +1,4 @@
-//! etcd's services. The coordinator does the work; here an answer gets its header, and a read first waits for the log.
+//! etcd's services. [`EtcdServer`](quorate_etcd_server::EtcdServer) does the work; here an answer gets its header, and a read first waits for the log.
 
 mod auth;
 mod cluster;
@@ -10,11 +10,11 @@ mod small;
 
 use futures::stream::BoxStream;
 use futures::{FutureExt, Stream, StreamExt};
-use quorate_coord::etcd::{EtcdResult, WatchAnswers};
 use quorate_coord::service::trail_text;
 use quorate_etcd::KeyBounds;
 use quorate_etcd::api::request_op::Request as Operation;
 use quorate_etcd::api::{self, ResponseHeader};
+use quorate_etcd_server::{EtcdResult, WatchAnswers};
 use quorate_rpc::proto::etcd::kv_server::Kv;
 use quorate_rpc::proto::etcd::lease_server::Lease;
 use quorate_rpc::proto::etcd::watch_server::Watch;
@@ -65,7 +65,7 @@ impl Services {
         trail_text(&self.host.caller_name(request.extensions(), headers))
     }
 
-    /// Completes the header of the coordinator's answer, which has only the revision.
+    /// Completes the header of the etcd server's answer, which has only the revision.
     fn answered<T: Headed>(&self, answer: EtcdResult<T>) -> Answer<T> {
         let mut answer = answer.map_err(|error| error.to_grpc())?;
         let header = answer.header();
@@ -102,12 +102,14 @@ impl Services {
         };
         let header = move |revision| told.etcd_header(revision);
         let coordinator = self.host.coordinator()?;
-        Ok(coordinator.etcd_watch(requests, caught_up, header, bounds))
+        Ok(coordinator
+            .etcd()
+            .watch(requests, caught_up, header, bounds))
     }
 
     /// The header of an answer that holds no keys.
     fn header(&self) -> Result<ResponseHeader, Status> {
-        let head = self.host.coordinator()?.etcd_head();
+        let head = self.host.coordinator()?.etcd().head();
         let head = head.map_err(|error| error.to_grpc())?;
         Ok(self.host.etcd_header(head.revision))
     }
@@ -123,12 +125,12 @@ fn deletes_ranges(txn: &api::TxnRequest) -> bool {
     })
 }
 
-/// A method that the coordinator answers, if the caller may use the keys that it names.
+/// A method that the etcd server answers, if the caller may use the keys that it names.
 macro_rules! asked {
     ($self:ident, $request:ident, $method:ident $(, $who:expr)?) => {{
         $self.check_keys(&$request)?;
         let coordinator = $self.host.coordinator()?;
-        let answer = coordinator.$method($($who,)? $request.into_inner()).await;
+        let answer = coordinator.etcd().$method($($who,)? $request.into_inner()).await;
         $self.answered(answer)
     }};
 }
@@ -136,7 +138,7 @@ macro_rules! asked {
 impl Services {
     /// Reads keys as they are applied here.
     async fn found(&self, request: Request<api::RangeRequest>) -> Answer<api::RangeResponse> {
-        asked!(self, request, etcd_range)
+        asked!(self, request, range)
     }
 }
 
@@ -150,7 +152,7 @@ impl Kv for Services {
     }
 
     async fn put(&self, request: Request<api::PutRequest>) -> Answer<api::PutResponse> {
-        asked!(self, request, etcd_put)
+        asked!(self, request, put)
     }
 
     async fn delete_range(
@@ -158,19 +160,19 @@ impl Kv for Services {
         request: Request<api::DeleteRangeRequest>,
     ) -> Answer<api::DeleteRangeResponse> {
         let who = self.deleter(&request, !request.get_ref().range_end.is_empty());
-        asked!(self, request, etcd_delete_range, &who)
+        asked!(self, request, delete_range, &who)
     }
 
     async fn txn(&self, request: Request<api::TxnRequest>) -> Answer<api::TxnResponse> {
         let who = self.deleter(&request, deletes_ranges(request.get_ref()));
-        asked!(self, request, etcd_txn, &who)
+        asked!(self, request, txn, &who)
     }
 
     async fn compact(
         &self,
         request: Request<api::CompactionRequest>,
     ) -> Answer<api::CompactionResponse> {
-        asked!(self, request, etcd_compact)
+        asked!(self, request, compact)
     }
 }
 
@@ -196,14 +198,14 @@ impl Lease for Services {
         &self,
         request: Request<api::LeaseGrantRequest>,
     ) -> Answer<api::LeaseGrantResponse> {
-        asked!(self, request, etcd_lease_grant)
+        asked!(self, request, lease_grant)
     }
 
     async fn lease_revoke(
         &self,
         request: Request<api::LeaseRevokeRequest>,
     ) -> Answer<api::LeaseRevokeResponse> {
-        asked!(self, request, etcd_lease_revoke)
+        asked!(self, request, lease_revoke)
     }
 
     async fn lease_keep_alive(
@@ -223,14 +225,14 @@ impl Lease for Services {
         &self,
         request: Request<api::LeaseTimeToLiveRequest>,
     ) -> Answer<api::LeaseTimeToLiveResponse> {
-        asked!(self, request, etcd_lease_time_to_live)
+        asked!(self, request, lease_time_to_live)
     }
 
     async fn lease_leases(
         &self,
         _: Request<api::LeaseLeasesRequest>,
     ) -> Answer<api::LeaseLeasesResponse> {
-        let leases = self.host.coordinator()?.etcd_lease_leases().await;
+        let leases = self.host.coordinator()?.etcd().lease_leases().await;
         self.answered(leases)
     }
 }

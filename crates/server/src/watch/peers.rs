@@ -84,7 +84,7 @@ pub(super) async fn watch(host: &Host, replica: &Replica) -> Infallible {
                 replica.clocks().set_member_clock(*id, answer.wall_ms);
             }
         }
-        replica.coordinator().check_clocks();
+        replica.coordinator().node().check_clocks();
         let mut peers = replica.health().peers.lock();
         let mut silent = replica.health().silent.lock();
         peers.retain(|id, _| links.contains_key(id));

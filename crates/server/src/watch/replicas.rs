@@ -71,7 +71,7 @@ pub(super) async fn watch(host: &Host, replica: &Replica) -> Infallible {
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
         tick.tick().await;
-        let led = coordinator.epoch();
+        let led = coordinator.node().serving_term();
         if led != term {
             let state = coordinator.state();
             alarms = RecentAlarms::of_notes(state.noted_replicas(), Instant::now());

@@ -90,7 +90,7 @@ async fn take_place(client: &Client, lock: &str, lease: i64) -> Option<Candidate
         .session()
         .ask("enter", CHANGE, Repeat::Always, |replica| {
             let request = request.clone();
-            async move { replica.etcd_txn("", request).await.map_err(definite) }
+            async move { replica.etcd().txn("", request).await.map_err(definite) }
         })
         .await;
     Candidate::entered(lock.to_owned().into(), &entered.ok()?.value)
@@ -116,13 +116,13 @@ async fn wait(
     candidate: Candidate,
     is_first_wait: bool,
 ) -> Result<bool, CoordError> {
-    let waited = replica.etcd_wait_turn(&candidate).await;
+    let waited = replica.etcd().wait_turn(&candidate).await;
     // Who has just entered, and finds nobody before them, needs no second look.
     if waited.map_err(definite)? && is_first_wait {
         return Ok(true);
     }
     catch_up(&cluster, &replica).await?;
-    let own = replica.etcd_range(candidate.own_key()).await;
+    let own = replica.etcd().range(candidate.own_key()).await;
     Ok(candidate.is_there(&own.map_err(definite)?.kvs))
 }
 
@@ -133,7 +133,7 @@ async fn give_back(client: &Client, lock: String, lease: i64, candidate: &Candid
         .session()
         .ask("unlock", CHANGE, Repeat::Always, |replica| {
             let request = request.clone();
-            async move { replica.etcd_txn("", request).await.map_err(definite) }
+            async move { replica.etcd().txn("", request).await.map_err(definite) }
         })
         .await;
     let outcome = match asked {

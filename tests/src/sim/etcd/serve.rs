@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use quorate_coord::etcd::EtcdError;
 use quorate_coord::{CoordError, Coordinator};
+use quorate_etcd_server::EtcdError;
 use quorate_jepsen::etcd::{Answer, Request};
 
 use super::super::own_reads::catch_up;
@@ -26,17 +26,17 @@ pub(super) async fn serve(
     let answer = match request {
         Request::Range(request) => {
             catch_up(&cluster, &replica).await?;
-            replica.etcd_range(request).await.map(Answer::Range)
+            replica.etcd().range(request).await.map(Answer::Range)
         }
-        Request::Put(request) => replica.etcd_put(request).await.map(Answer::Put),
-        Request::Txn(request) => replica.etcd_txn("", request).await.map(Answer::Txn),
-        Request::Grant(request) => replica.etcd_lease_grant(request).await.map(Answer::Grant),
+        Request::Put(request) => replica.etcd().put(request).await.map(Answer::Put),
+        Request::Txn(request) => replica.etcd().txn("", request).await.map(Answer::Txn),
+        Request::Grant(request) => replica.etcd().lease_grant(request).await.map(Answer::Grant),
         Request::KeepAlive(request) => {
-            let renewed = replica.etcd_renew_lease(request.id).await;
+            let renewed = replica.etcd().renew_lease(request.id).await;
             renewed.map(Answer::KeepAlive)
         }
         Request::Revoke(request) => {
-            let revoked = replica.etcd_lease_revoke(request).await;
+            let revoked = replica.etcd().lease_revoke(request).await;
             revoked.map(|_| Answer::Revoke)
         }
     };

@@ -107,7 +107,8 @@ async fn follow(client: &Client, id: MemberId, watcher: &mut Watcher, time: Dura
     let mut messages =
         running
             .coordinator
-            .etcd_watch(received, caught_up, header, KeyBounds::all());
+            .etcd()
+            .watch(received, caught_up, header, KeyBounds::all());
     let mut progress = tokio::time::interval_at(Instant::now() + PROGRESS, PROGRESS);
     loop {
         let message = tokio::select! {

@@ -1,10 +1,10 @@
 //! Deletes the objects of condemned segments, and then forgets the segments.
 
-use quorate_binlog::LogPath;
 use quorate_meta::command::Command;
 use quorate_meta::plan::gc::may_delete;
 use quorate_meta::validation::path::log_path;
 use quorate_meta::{SegmentId, State, Ts, pb};
+use quorate_objects::LogPath;
 
 use super::{Gc, GcTotals};
 use crate::error::Result;

@@ -1,9 +1,9 @@
 //! Parses the names of objects. A name must be exactly as Quorate and Milvus write it. All other objects
 //! belong to somebody else, and stay.
 
-use quorate_binlog::{CentroidsPath, IndexPath, LogPath};
 use quorate_meta::SegmentId;
 use quorate_meta::plan::gc::ObjectRef;
+use quorate_objects::{CentroidsPath, IndexPath, LogPath};
 
 use crate::outbound::objects::is_half_written;
 

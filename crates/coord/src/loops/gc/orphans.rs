@@ -8,9 +8,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures::StreamExt;
-use quorate_binlog::path::FOLDERS;
 use quorate_meta::plan::gc::{ObjectRef, ObjectStatus, object_status};
 use quorate_meta::{CollectionId, SegmentId, State, Ts};
+use quorate_objects::path::FOLDERS;
 use quorate_planted::planted;
 
 use super::object_name::ObjectName;

@@ -9,17 +9,17 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_binlog::StoreOwner;
 use quorate_meta::command::Command;
 use quorate_meta::{RejectReason, feature, pb};
+use quorate_objects::StoreOwner;
 use tokio::time::Instant;
 
 use super::{ALL, Gc, orphans, store_failed};
 use crate::alarm::Alarm;
-use crate::backup::{DRILL_TICKET, RESTORE_TICKET};
 use crate::coordinator::Coordinator;
 use crate::error::{CoordError, Result};
 use crate::leader::Scope;
+use quorate_leadership::{DRILL_TICKET, RESTORE_TICKET};
 
 /// Time between two attempts to find the owner while the store does not answer.
 const PAUSE: Duration = Duration::from_secs(10);

@@ -7,11 +7,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use quorate_binlog::CentroidsPath;
 use quorate_meta::command::Command;
 use quorate_meta::model::Analysis;
 use quorate_meta::pb;
 use quorate_meta::{CollectionId, DataNodeId, SegmentId, State};
+use quorate_objects::CentroidsPath;
 use quorate_rpc::proto::milvus::index::{AnalyzeRequest, AnalyzeResult, JobState, SegmentStats};
 
 use super::{JobKind, JobLimits, JobRefusal, JobRow, JobStanding};

@@ -7,9 +7,9 @@ use quorate_meta::command::Command;
 use quorate_meta::{DataNodeId, State, pb};
 
 use crate::coordinator::Coordinator;
-use crate::etcd::EtcdResult;
 use crate::leader::{NodeLease, Scope};
 use crate::milvus::NodeSession;
+use quorate_etcd_server::EtcdResult;
 
 /// Nodes that are added, or removed, at a time. Their proposals share entries.
 const AT_ONCE: usize = 256;

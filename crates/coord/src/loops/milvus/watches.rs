@@ -8,9 +8,9 @@ use quorate_etcd::api::{Compare, DeleteRangeRequest, RequestOp, TxnRequest};
 use quorate_etcd::log::command::Command as Change;
 
 use crate::coordinator::Coordinator;
-use crate::etcd::{EtcdResult, change_as_leader};
 use crate::leader::Scope;
 use crate::milvus::MilvusKeys;
+use quorate_etcd_server::{EtcdResult, change_as_leader};
 
 /// Keys that are deleted in one round. Their proposals share entries.
 const AT_ONCE: usize = 1000;

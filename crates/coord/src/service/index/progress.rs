@@ -8,9 +8,9 @@ use quorate_rpc::proto::milvus::common::IndexState;
 
 use crate::coordinator::Coordinator;
 use crate::error::Result;
+use crate::leader_notes::LeaderNotes;
 use crate::loops::jobs::JobKind;
 use crate::loops::jobs::index::IndexBuilds;
-use crate::stale_reads::LeaderNotes;
 
 /// Rows and builds of an index.
 #[derive(Debug, Default)]

@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 
 use futures::StreamExt;
-use quorate_binlog::LogPath;
 use quorate_meta::model::compaction::MILVUS_IDS;
 use quorate_meta::model::{Segment, SegmentState};
 use quorate_meta::pb::{self, MilvusMove};
+use quorate_objects::LogPath;
 use quorate_rpc::proto::quorate::admin::MilvusMoveStep;
 
 use super::catalog::{Catalog, told};
@@ -67,7 +67,7 @@ impl Mover<'_> {
             // Another Milvus may find this cluster, of which nothing is here.
             unregister(self.coordinator, self.scope).await?;
         }
-        self.progress.revision = self.coordinator.etcd_head()?.revision;
+        self.progress.revision = self.coordinator.etcd().head()?.revision;
         self.go_to(MilvusMoveStep::Check);
         Ok(())
     }

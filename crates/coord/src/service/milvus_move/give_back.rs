@@ -8,7 +8,6 @@ use std::sync::Arc;
 
 use futures::future::try_join_all;
 use prost::Message;
-use quorate_binlog::LogPath;
 use quorate_etcd::api::{RequestOp, TxnRequest};
 use quorate_etcd::log::command::Command as Change;
 use quorate_meta::model::channel::{Owner, WatchState, belongs_to_root_coord};
@@ -16,17 +15,18 @@ use quorate_meta::model::{Channel, Segment, SegmentState};
 use quorate_meta::pb::{self, MilvusMove};
 use quorate_meta::validation::path::log_path;
 use quorate_meta::{CollectionId, DataNodeId, SegmentId, State};
+use quorate_objects::LogPath;
 use quorate_rpc::proto::milvus::data::{ChannelWatchInfo, ChannelWatchState};
 use quorate_rpc::proto::quorate::admin::MilvusMoveStep;
 
 use super::{Mover, refused, turn};
 use crate::error::{CoordError, Result};
-use crate::etcd::change_as_leader;
 use crate::milvus::{
     delete_below, found_by, index_key, is_registered, keys_below, names_below, put, segment_keys,
     table, unregister,
 };
 use crate::wire::{to_position, watch_info};
+use quorate_etcd_server::change_as_leader;
 
 /// Segments written at a time.
 const PAGE: usize = 200;
@@ -90,7 +90,7 @@ impl Mover<'_> {
         let watches = names_below(self.coordinator, self.keys.watches(), (0, 0)).await?;
         let watched = watches.iter().filter_map(|kv| self.keys.watched(&kv.key));
         let watched: BTreeSet<String> = watched.map(|(_, channel)| channel.to_owned()).collect();
-        let began = i64::try_from(self.coordinator.clocks_ms() / 1000).unwrap_or(i64::MAX);
+        let began = i64::try_from(self.coordinator.node().clocks_ms() / 1000).unwrap_or(i64::MAX);
         let mut written = Vec::new();
         let (mut collections, mut indexes) = (0, 0);
         {

@@ -14,7 +14,7 @@ use quorate_rpc::proto::quorate::admin::{GetReasonsResponse, Reason};
 
 use super::{Due, all, hindered, reason};
 use crate::coordinator::Coordinator;
-use crate::error::{CoordError, Result};
+use crate::error::{Result, no_segment};
 use crate::leader::grants::ChannelGrants;
 use crate::leader::{NodeOrder, ScanKind, Scope};
 use crate::loops::gc::{self, Obstacle};
@@ -51,7 +51,7 @@ impl Coordinator {
         scope: &Scope,
         id: SegmentId,
     ) -> Result<GetReasonsResponse> {
-        let missing = || CoordError::no_segment(id);
+        let missing = || no_segment(id);
         let (channel, neighbours) = {
             let state = self.state();
             let channel = state.segment(id).ok_or_else(missing)?.channel.clone();

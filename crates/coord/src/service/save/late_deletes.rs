@@ -1,9 +1,9 @@
 //! Deletes that a data node of a Milvus saves for a segment that is not there (`docs/rules.md` §4.11).
 
-use quorate_binlog::LogPath;
 use quorate_meta::model::Segment;
 use quorate_meta::validation::path::log_path;
 use quorate_meta::{SegmentId, State, pb};
+use quorate_objects::LogPath;
 use quorate_rpc::proto::milvus::data::SaveBinlogPathsRequest;
 
 use super::{addressed, source_of, start_positions};

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use quorate_binlog::{BinlogStore, Field, IndexPath};
 use quorate_index::{
-    Hit, Metric, RoaringBitmap, SegmentHit, Vectors, brute_force, search_segments,
+    Distance, Hit, Metric, RoaringBitmap, SegmentHit, Vectors, brute_force, search_segments,
 };
 use quorate_ingest::{CollectionSnapshot, Key};
 

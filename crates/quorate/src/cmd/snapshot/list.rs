@@ -1,7 +1,7 @@
 //! `quorate snapshot list`: the snapshot files in one place.
 
-use quorate_binlog::ObjectStoreConfig;
 use quorate_coord::backup::{KeptSnapshot, SnapshotFolder};
+use quorate_objects::ObjectStoreConfig;
 use serde::Serialize;
 
 use super::at_ms;

@@ -4,8 +4,8 @@ use std::io::{self, IsTerminal};
 
 use bytes::Bytes;
 use futures::Stream;
-use quorate_binlog::ObjectStoreConfig;
 use quorate_coord::backup::{SnapshotFile, send_snapshot};
+use quorate_objects::ObjectStoreConfig;
 
 use crate::error::CliError;
 

@@ -6,12 +6,12 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::stream::BoxStream;
 use futures::{StreamExt, stream};
-use quorate_coord::etcd::WatchAnswers;
 use quorate_etcd::api::watch_request::RequestUnion;
 use quorate_etcd::api::{
     ResponseHeader, TxnRequest, TxnResponse, WatchCreateRequest, WatchRequest, WatchResponse,
 };
 use quorate_etcd::{KeyValue, Observed, Observer, candidates, first_candidate, proclaim, resign};
+use quorate_etcd_server::WatchAnswers;
 use quorate_rpc::proto::etcd::election::election_server::Election;
 use quorate_rpc::proto::etcd::election::{
     CampaignRequest, CampaignResponse, LeaderKey, LeaderRequest, LeaderResponse, ProclaimRequest,
@@ -35,7 +35,7 @@ impl LockServices {
     /// Carries out a transaction as the leader.
     async fn txn(&self, txn: TxnRequest) -> Result<TxnResponse, Status> {
         let coordinator = self.services.host.coordinator()?;
-        let answer = coordinator.etcd_txn("", txn).await;
+        let answer = coordinator.etcd().txn("", txn).await;
         let answer = self.services.answered(answer).map_err(uncoded)?;
         Ok(answer.into_inner())
     }
@@ -135,7 +135,11 @@ impl Election for LockServices {
 
 /// Who is elected as this replica has it, with the header for the answer.
 async fn elected(host: &Host, name: &[u8]) -> Result<(ResponseHeader, Option<KeyValue>), Status> {
-    let found = host.coordinator()?.etcd_range(first_candidate(name)).await;
+    let found = host
+        .coordinator()?
+        .etcd()
+        .range(first_candidate(name))
+        .await;
     let found = found.map_err(|error| uncoded(error.to_grpc()))?;
     let revision = found.header.map_or(0, |header| header.revision);
     Ok((host.etcd_header(revision), found.kvs.into_iter().next()))

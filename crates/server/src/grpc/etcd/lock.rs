@@ -65,7 +65,7 @@ impl Lock for LockServices {
             ..DeleteRangeRequest::default()
         };
         let coordinator = self.services.host.coordinator()?;
-        let deleted = coordinator.etcd_delete_range("", delete).await;
+        let deleted = coordinator.etcd().delete_range("", delete).await;
         let deleted = self.services.answered(deleted).map_err(uncoded)?;
         let header = deleted.into_inner().header;
         Ok(Response::new(UnlockResponse { header }))

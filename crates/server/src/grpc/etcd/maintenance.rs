@@ -4,9 +4,9 @@ use std::fs::File;
 use std::io;
 
 use futures::{StreamExt, TryStreamExt};
-use quorate_coord::etcd::EtcdSnapshotStream;
 use quorate_etcd::api::alarm_request::AlarmAction;
 use quorate_etcd::{KeysHash, api};
+use quorate_etcd_server::EtcdSnapshotStream;
 use quorate_replica::consensus::RaftRole;
 use quorate_rpc::proto::etcd::maintenance_server::Maintenance;
 use quorate_rpc::proto::quorate::admin::TransferLeaderRequest;
@@ -31,7 +31,7 @@ impl Services {
 
     /// A hash of all keys at a revision.
     async fn hash_at(&self, revision: i64) -> Result<KeysHash, Status> {
-        let hash = self.host.coordinator()?.etcd_hash(revision).await;
+        let hash = self.host.coordinator()?.etcd().hash(revision).await;
         hash.map_err(|error| error.to_grpc())
     }
 
@@ -69,7 +69,7 @@ impl Maintenance for Services {
 
     async fn status(&self, _: Request<api::StatusRequest>) -> Answer<api::StatusResponse> {
         let coordinator = self.host.coordinator()?;
-        let head = coordinator.etcd_head();
+        let head = coordinator.etcd().head();
         let head = head.map_err(|error| error.to_grpc())?;
         let raft = coordinator.consensus().status();
         let has_leader = self.host.health().has_leader;
@@ -137,7 +137,7 @@ impl Maintenance for Services {
         self.host.catch_up().await?;
         let services = self.clone();
         let coordinator = self.host.coordinator()?;
-        let snapshot = coordinator.etcd_snapshot(move || services.scratch());
+        let snapshot = coordinator.etcd().snapshot(move || services.scratch());
         let snapshot = snapshot.await.map_err(|error| error.to_grpc())?;
         let snapshot = snapshot.map_ok(|part| api::SnapshotResponse {
             version: CLUSTER_VERSION.to_owned(),

@@ -1,7 +1,7 @@
 //! Whether a caller may use the keys that its request names: a role can be bound to some of them.
 
-use quorate_coord::etcd::permission_denied;
 use quorate_etcd::{KeyBounds, NamesKeys};
+use quorate_etcd_server::permission_denied;
 use tonic::{Request, Status};
 
 use crate::grpc::Services;
@@ -37,7 +37,7 @@ impl Services {
         let coordinator = self.host.coordinator()?;
         let mut is_within = message.keeps_to(bounds);
         for lease in message.leases() {
-            let keeps = coordinator.etcd_lease_keeps_to(lease, bounds);
+            let keeps = coordinator.etcd().lease_keeps_to(lease, bounds);
             is_within &= keeps.map_err(|error| error.to_grpc())?;
         }
         if is_within {

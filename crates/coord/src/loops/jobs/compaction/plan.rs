@@ -2,12 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_binlog::CentroidsPath;
 use quorate_meta::command::Command;
 use quorate_meta::model::Compaction;
 use quorate_meta::model::compaction::MILVUS_IDS;
 use quorate_meta::pb::{self, CompactionKind, NodeRole};
 use quorate_meta::{CollectionId, DataNodeId, SegmentId};
+use quorate_objects::CentroidsPath;
 use quorate_rpc::proto::milvus::data::{
     CompactionPlan, CompactionSegmentBinlogs, CompactionType, IdRange, SegmentLevel,
 };

@@ -1,8 +1,8 @@
 //! Reads a data node's answer about a build.
 
-use quorate_binlog::IndexPath;
-use quorate_index::params::GENERATION;
 use quorate_meta::model::IndexBuild;
+use quorate_objects::IndexPath;
+use quorate_objects::index_params::GENERATION;
 use quorate_rpc::proto::milvus::common::IndexState;
 use quorate_rpc::proto::milvus::index::IndexTaskInfo;
 

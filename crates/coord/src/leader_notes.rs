@@ -1,0 +1,125 @@
+//! What listings show of the leader's memory, also when a replica that does not lead serves them
+//! ([`own_state`](quorate_leadership::own_state)).
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, OnceLock};
+
+use quorate_leadership::own_state::{is_caught_up, staleness};
+use quorate_meta::plan::channel_balance::StayReason;
+use quorate_meta::{DataNodeId, State, Ts};
+
+use crate::coordinator::Coordinator;
+use crate::error::{CoordError, Result};
+use crate::leader::{NodeLease, NodeOrder, Scope};
+use crate::loops::balance;
+use crate::settings::LeaderPolicy;
+
+/// The leases of data nodes, and why some nodes cannot be called.
+type NodeNotes = (
+    BTreeMap<DataNodeId, NodeLease>,
+    BTreeMap<DataNodeId, String>,
+);
+
+/// What a leader has in memory beside the state, for listings.
+pub(crate) enum LeaderNotes {
+    /// This replica leads. The second part says whether any data node takes work, once that was asked.
+    Known(Arc<Scope>, OnceLock<bool>),
+    /// The answer goes without.
+    Missing,
+    /// Another replica leads, and must answer if any of it is asked for.
+    Elsewhere,
+}
+
+impl Coordinator {
+    /// What a leader has in memory beside the state.
+    ///
+    /// # Errors
+    /// This replica does not lead, and the answer is to be linearizable.
+    pub(crate) fn notes(&self) -> Result<LeaderNotes> {
+        Ok(if staleness().is_some() {
+            LeaderNotes::Missing
+        } else if is_caught_up() {
+            LeaderNotes::Elsewhere
+        } else {
+            LeaderNotes::Known(self.scope()?, OnceLock::new())
+        })
+    }
+}
+
+impl LeaderNotes {
+    /// None: the answer goes without.
+    ///
+    /// # Errors
+    /// `NotLeader`: another replica must answer.
+    fn scope(&self) -> Result<Option<&Arc<Scope>>> {
+        match self {
+            Self::Known(scope, _) => Ok(Some(scope)),
+            Self::Missing => Ok(None),
+            Self::Elsewhere => Err(CoordError::NotLeader { hint: None }),
+        }
+    }
+
+    /// Why an order is not carried out, as a text; empty if no problem is known. `node` is the data node that has the
+    /// order.
+    ///
+    /// # Errors
+    /// `NotLeader`: another replica must answer.
+    pub(crate) fn hindrance(&self, order: &NodeOrder, node: Option<DataNodeId>) -> Result<String> {
+        let scope = self.scope()?;
+        // A listing can have many thousand orders that no data node has yet.
+        if let Self::Known(scope, has_nodes) = self
+            && node.is_none()
+            && !*has_nodes.get_or_init(|| scope.has_live_nodes())
+        {
+            return Ok("there is no data node, or all of them are drained".into());
+        }
+        Ok(scope.map_or_else(String::new, |scope| scope.orders.describe(order)))
+    }
+
+    /// Leases of data nodes, and why some nodes cannot be called.
+    ///
+    /// # Errors
+    /// `NotLeader`: another replica must answer.
+    pub(crate) fn nodes(&self) -> Result<NodeNotes> {
+        let told = |scope: &Arc<Scope>| {
+            (
+                scope.leases.lock().clone(),
+                scope.unreachable.lock().clone(),
+            )
+        };
+        Ok(self.scope()?.map(told).unwrap_or_default())
+    }
+
+    /// In what a data node is slow, for people; empty: in nothing.
+    ///
+    /// # Errors
+    /// `NotLeader`: another replica must answer.
+    pub(crate) fn slow_in(&self, node: DataNodeId) -> Result<String> {
+        let scope = self.scope()?;
+        Ok(scope.map_or_else(String::new, |scope| scope.speeds.slow_in(node)))
+    }
+
+    /// Why channels stay with their data nodes, by name.
+    ///
+    /// # Errors
+    /// `NotLeader`: another replica must answer.
+    pub(crate) fn stays(
+        &self,
+        state: &State,
+        policy: &LeaderPolicy,
+    ) -> Result<BTreeMap<String, StayReason>> {
+        let scope = self.scope()?;
+        Ok(scope.map_or_else(BTreeMap::new, |scope| {
+            balance::reasons(state, scope, policy)
+        }))
+    }
+
+    /// The cluster's time. Without a leader it is the last bound on the log.
+    ///
+    /// # Errors
+    /// `NotLeader`: another replica must answer.
+    pub(crate) fn now(&self, state: &State) -> Result<Ts> {
+        let scope = self.scope()?;
+        Ok(scope.map_or_else(|| state.clock_bound(), |scope| scope.clock.stamp()))
+    }
+}

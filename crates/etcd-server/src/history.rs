@@ -1,0 +1,84 @@
+//! The history of keys: it is forgotten up to a revision at once, and deleted in small steps afterwards.
+
+use std::time::Duration;
+
+use quorate_etcd::log::answer::Answer;
+use quorate_etcd::log::command::Command as Change;
+use quorate_etcd::{api, log};
+use tokio::sync::{Notify, watch};
+
+use crate::command::{decode_answer, odd_answer, to_command};
+use crate::error::EtcdResult;
+use crate::server::EtcdServer;
+use crate::server::Scope;
+use quorate_leadership::CoordError;
+
+/// How long a `physical` compaction may wait until all that it has forgotten is deleted.
+const DELETED_TIMEOUT: Duration = Duration::from_secs(600);
+
+/// Signals between the loop that deletes history and the calls that wait for it.
+#[derive(Debug)]
+pub struct HistorySignals {
+    /// History was forgotten, and can be deleted.
+    pub(crate) forgotten: Notify,
+    /// Changes with each part that was deleted.
+    pub(crate) deleted: watch::Sender<()>,
+}
+
+impl Default for HistorySignals {
+    fn default() -> Self {
+        Self {
+            forgotten: Notify::new(),
+            deleted: watch::Sender::new(()),
+        }
+    }
+}
+
+impl EtcdServer {
+    /// Forgets history up to a revision; a `physical` request ends when it is deleted as well.
+    ///
+    /// # Errors
+    /// The revision is forgotten already or lies in the future, or this replica does not lead.
+    pub async fn compact(
+        &self,
+        request: api::CompactionRequest,
+    ) -> EtcdResult<api::CompactionResponse> {
+        let scope = self.scope()?;
+        let command = to_command(Change::Compact(request));
+        // Compaction frees disk space, so it is proposed even when disks are nearly full.
+        let answer = decode_answer(scope.epoch.propose_unfenced_essential(command).await?)?;
+        let Answer::Compact(response) = answer else {
+            return Err(odd_answer());
+        };
+        scope.history.forgotten.notify_one();
+        if request.physical {
+            let deleted = self.wait_deleted(&scope, request.revision);
+            match tokio::time::timeout(DELETED_TIMEOUT, deleted).await {
+                Ok(deleted) => deleted?,
+                Err(_) => return Err(not_deleted()),
+            }
+        }
+        Ok(response)
+    }
+
+    /// Waits until all history is deleted that was forgotten up to a revision.
+    async fn wait_deleted(&self, scope: &Scope, compacted: i64) -> EtcdResult<()> {
+        let mut deleted = scope.history.deleted.subscribe();
+        loop {
+            let head = self.head()?;
+            if quorate_etcd::is_trimmed(&log::Head { compacted, ..head }) {
+                return Ok(());
+            }
+            tokio::select! {
+                // The sender is in `scope`, so this cannot fail.
+                _ = deleted.changed() => {}
+                () = scope.epoch.cancel.cancelled() => return Err(not_deleted()),
+            }
+        }
+    }
+}
+
+fn not_deleted() -> super::EtcdError {
+    let problem = "history is forgotten up to that revision, but not deleted yet";
+    CoordError::Unknown(problem.into()).into()
+}

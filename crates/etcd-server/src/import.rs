@@ -1,0 +1,94 @@
+//! Copies keys from another store, with their revisions.
+//!
+//! Until the copy is complete, the log refuses all other changes: one in between would take a revision that belongs to
+//! a change of the other store.
+
+use futures::future::join_all;
+use quorate_etcd::log::command::Command as Change;
+use quorate_etcd::log::{Head, Import};
+use quorate_meta::RejectReason;
+
+use crate::command::{decode_answer, to_command};
+use crate::error::EtcdResult;
+use crate::server::EtcdServer;
+use quorate_leadership::CoordError;
+
+/// Most imports in one request: what one entry of the log takes.
+pub const IMPORTS_MAX: usize = 256;
+
+/// Why a copy of a store at `revision` cannot begin; none if it can, or has begun already.
+fn obstacle(head: &Head, revision: i64) -> Option<String> {
+    if head.keys > 0 && !head.is_closed {
+        return Some(format!(
+            "there are {} keys already, and a copy needs an empty store; `etcdctl del --prefix \"\"` deletes them all",
+            head.keys
+        ));
+    }
+    (revision < head.revision).then(|| {
+        format!(
+            "this store is at revision {} and the other one at {revision}, but revisions never go back; copy it into a \
+             new cluster",
+            head.revision
+        )
+    })
+}
+
+impl EtcdServer {
+    /// Refuses all changes but those of [`import`](Self::import) until the copy of another store is complete.
+    /// That store is at `revision` or beyond.
+    ///
+    /// # Errors
+    /// The store has keys or is at a later revision, or this replica does not lead.
+    pub async fn begin_import(&self, revision: i64) -> EtcdResult<()> {
+        self.node.barrier().await?;
+        let head = self.head()?;
+        if let Some(obstacle) = obstacle(&head, revision) {
+            return Err(CoordError::Rejected(RejectReason::IllegalState, obstacle).into());
+        }
+        let nothing = Import {
+            revision: head.revision,
+            keeps_closed: true,
+            ..Default::default()
+        };
+        self.import(vec![nothing]).await
+    }
+
+    /// Carries out imports, one after the other.
+    ///
+    /// # Errors
+    /// An import does not follow the one before it, and then those after it fail, too; or this replica does not lead.
+    pub async fn import(&self, imports: Vec<Import>) -> EtcdResult<()> {
+        if imports.len() > IMPORTS_MAX {
+            let problem = format!("a request has {IMPORTS_MAX} imports at most");
+            return Err(CoordError::Invalid(problem).into());
+        }
+        let scope = self.scope()?;
+        // They share an entry, in this order. If one is missing there, the next one does not fit.
+        let imports = imports.into_iter().map(Change::Import);
+        let replies =
+            join_all(imports.map(|it| scope.epoch.propose_unfenced(to_command(it)))).await;
+        for reply in replies {
+            decode_answer(reply?)?;
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_copy_needs_an_empty_store_or_one_that_waits_for_it() {
+        let head = |keys, is_closed| Head {
+            revision: 7,
+            keys,
+            is_closed,
+            ..Default::default()
+        };
+        assert_eq!(obstacle(&head(0, false), 7), None);
+        assert_eq!(obstacle(&head(3, true), 8), None);
+        assert!(obstacle(&head(3, false), 8).is_some_and(|it| it.contains("3 keys")));
+        assert!(obstacle(&head(0, false), 6).is_some_and(|it| it.contains("revision 7")));
+    }
+}

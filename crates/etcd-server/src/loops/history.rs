@@ -1,0 +1,127 @@
+//! Bounds the history behind etcd's API, so that its clients need not do it. History that is too old or too large is
+//! forgotten, and then deleted in small steps.
+//!
+//! Both free disk space, so they go on while other writes are refused because disks are nearly full. They have the same
+//! effect whoever proposes them, and how often.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_etcd::api::CompactionRequest;
+use quorate_etcd::log::Trim;
+use quorate_etcd::log::command::Command as Change;
+use quorate_etcd::{HistoryRetention, Rows, is_trimmed, outdated};
+use quorate_raft_store::runtime::run_blocking;
+use tokio::time::Instant;
+
+use crate::command::{decode_answer, to_command};
+use crate::error::EtcdResult;
+use crate::server::EtcdServer;
+use crate::server::Scope;
+use crate::settings::EtcdSettings;
+use quorate_leadership::clocks_behind_ms;
+
+/// Time between two checks whether there is too much history.
+const ROUND: Duration = Duration::from_secs(10);
+/// Changes deleted by one command. That takes some milliseconds, for which other commands wait.
+const CHANGES: u32 = 500;
+/// After each command, the loop pauses for this many times as long as the command took.
+const REST: u32 = 3;
+
+pub(crate) async fn run(server: Arc<EtcdServer>, scope: Arc<Scope>) {
+    loop {
+        let began = Instant::now();
+        let pause = match step(&server, &scope).await {
+            Ok(true) => began.elapsed() * REST,
+            Ok(false) => ROUND,
+            Err(error) => {
+                tracing::info!(%error, "history of etcd's clients not bounded yet");
+                ROUND
+            }
+        };
+        if !scope
+            .epoch
+            .next_round(&scope.history.forgotten, pause)
+            .await
+        {
+            return;
+        }
+    }
+}
+
+/// Deletes some history, or forgets what is outdated. Returns whether there may be more to do.
+async fn step(server: &EtcdServer, scope: &Scope) -> EtcdResult<bool> {
+    if !is_trimmed(&server.head()?) {
+        let trim = to_command(Change::Trim(Trim { changes: CHANGES }));
+        decode_answer(scope.epoch.propose_unfenced_essential(trim).await?)?;
+        scope.history.deleted.send_replace(());
+        return Ok(true);
+    }
+    let settings = server.settings();
+    let (due, kept) = {
+        // What was changed before the clock jumped may be younger than it looks.
+        let (now, jumped_ms) = (
+            scope.epoch.clock.stamp(),
+            scope.epoch.clock.jumped_ms(settings.history_age),
+        );
+        let state = server.node.state();
+        let judges = clocks_behind_ms(state.time(), now, scope.epoch.clock.wall_clocks()).is_none();
+        bounds(&settings, |age_ms| match judges {
+            true => state.age_cutoff(now, age_ms.saturating_add(jumped_ms)).ms(),
+            false => 0,
+        })
+    };
+    let look = |rows: &dyn Rows| match outdated(rows, &due)? {
+        Some(_) => outdated(rows, &kept),
+        None => Ok(None),
+    };
+    let Some(revision) = run_blocking(|| server.read(look))? else {
+        return Ok(false);
+    };
+    let compact = CompactionRequest {
+        revision,
+        physical: false,
+    };
+    let command = to_command(Change::Compact(compact));
+    decode_answer(scope.epoch.propose_unfenced_essential(command).await?)?;
+    tracing::debug!(revision, "history of etcd's clients forgotten");
+    Ok(true)
+}
+
+/// The history beyond which some is forgotten, and how much is then kept: a tenth less, so that this does not happen
+/// with every write. `aged` converts an age in ms to the time of changes that are so old.
+fn bounds(
+    settings: &EtcdSettings,
+    aged: impl Fn(u64) -> u64,
+) -> (HistoryRetention, HistoryRetention) {
+    let age_ms = u64::try_from(settings.history_age.as_millis()).unwrap_or(u64::MAX);
+    let bytes_max = settings.history_bytes_max;
+    let keep = |age_ms: u64, bytes_max| HistoryRetention {
+        oldest_ms: aged(age_ms),
+        bytes_max,
+    };
+    (
+        keep(age_ms.saturating_add(age_ms / 10), bytes_max),
+        keep(age_ms, bytes_max - bytes_max / 10),
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn history_is_kept_for_as_long_and_no_larger_than_asked() {
+        let settings = EtcdSettings {
+            history_age: Duration::from_secs(100),
+            history_bytes_max: 1000,
+            ..EtcdSettings::default()
+        };
+        let told = |keep: HistoryRetention| (keep.oldest_ms, keep.bytes_max);
+        let (due, kept) = bounds(&settings, |age_ms| 1_000_000 - age_ms);
+        assert_eq!(told(due), (890_000, 1000));
+        assert_eq!(told(kept), (900_000, 900));
+        let (due, _) = bounds(&settings, |age_ms| 50_000_u64.saturating_sub(age_ms));
+        assert_eq!(told(due), (0, 1000), "the cluster is younger than that");
+    }
+}

@@ -1,0 +1,127 @@
+//! The etcd server of one replica, and what it keeps in memory while the replica leads.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use arc_swap::{ArcSwap, ArcSwapOption};
+use quorate_etcd::Rows;
+use quorate_leadership::{CoordError, Epoch, Loops, Node, Subsystem};
+use quorate_raft_store::runtime::run_blocking;
+use quorate_replica::machine::EtcdRows;
+use tokio::sync::{Semaphore, SemaphorePermit};
+
+use crate::error::EtcdResult;
+use crate::expiry::Lessor;
+use crate::history::HistorySignals;
+use crate::loops;
+use crate::settings::EtcdSettings;
+
+/// Most ranges that are read at a time. Each read occupies a thread, and holds its whole answer in memory.
+pub const RANGES_MAX: usize = 16;
+/// How long a read waits for its turn.
+const TURN_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Serves the requests of etcd's API, without their sockets.
+pub struct EtcdServer {
+    pub(crate) node: Arc<Node>,
+    settings: ArcSwap<EtcdSettings>,
+    scope: ArcSwapOption<Scope>,
+    /// One permit for each range that may be read at a time.
+    ranges: Semaphore,
+}
+
+/// The etcd server's state in one epoch.
+pub(crate) struct Scope {
+    pub(crate) epoch: Arc<Epoch>,
+    /// When leases expire. Each epoch gives them their whole TTL again.
+    pub(crate) leases: Lessor,
+    /// Connects the loop that deletes history with the requests that wait for it.
+    pub(crate) history: HistorySignals,
+}
+
+impl Subsystem for EtcdServer {
+    fn begin_epoch(self: Arc<Self>, epoch: &Arc<Epoch>, loops: &mut Loops) {
+        let lease_clock = self.node.consensus().store().machine().lease_clock();
+        let scope = Arc::new(Scope {
+            epoch: epoch.clone(),
+            leases: Lessor::new(lease_clock.clone()),
+            history: HistorySignals::default(),
+        });
+        self.scope.store(Some(scope.clone()));
+        loops.add("etcd-leases", &self, &scope, loops::leases::run);
+        loops.add("etcd-history", &self, &scope, loops::history::run);
+    }
+
+    fn end_epoch(&self) {
+        self.scope.store(None);
+    }
+}
+
+impl EtcdServer {
+    /// A server that accepts changes once it is among the subsystems of [`Node::start`].
+    pub fn new(settings: EtcdSettings, node: Arc<Node>) -> Arc<Self> {
+        Arc::new(Self {
+            node,
+            settings: ArcSwap::from_pointee(settings),
+            scope: ArcSwapOption::empty(),
+            ranges: Semaphore::new(RANGES_MAX),
+        })
+    }
+
+    /// Replaces the settings.
+    pub fn apply_settings(&self, settings: EtcdSettings) {
+        self.settings.store(Arc::new(settings));
+    }
+
+    pub(crate) fn settings(&self) -> Arc<EtcdSettings> {
+        self.settings.load_full()
+    }
+
+    /// # Errors
+    /// This replica does not lead, or does not serve yet.
+    pub(crate) fn scope(&self) -> Result<Arc<Scope>, CoordError> {
+        let scope = self.scope.load_full();
+        scope.ok_or_else(|| self.node.not_leading())
+    }
+
+    /// Reads a few rows as they are applied here.
+    ///
+    /// # Errors
+    /// The disk failed.
+    pub fn read<T>(&self, look: impl FnOnce(&dyn Rows) -> io::Result<T>) -> EtcdResult<T> {
+        let store = self.node.consensus().store();
+        let found = store.with_view(|view| look(&EtcdRows(view)));
+        found.and_then(|found| found).map_err(|error| {
+            let problem = format!("the rows behind etcd's API cannot be read: {error}");
+            CoordError::Internal(problem).into()
+        })
+    }
+
+    /// Like [`read`](Self::read), for any number of rows.
+    ///
+    /// # Errors
+    /// Too many ranges are being read, or the disk failed.
+    pub async fn search<T>(
+        &self,
+        look: impl FnOnce(&dyn Rows) -> io::Result<T> + Send,
+    ) -> EtcdResult<T> {
+        let _turn = self.turn().await?;
+        run_blocking(|| self.read(look))
+    }
+
+    /// Waits until fewer than [`RANGES_MAX`] ranges are being read.
+    ///
+    /// # Errors
+    /// The other reads take too long.
+    pub(crate) async fn turn(&self) -> EtcdResult<SemaphorePermit<'_>> {
+        match tokio::time::timeout(TURN_TIMEOUT, self.ranges.acquire()).await {
+            Ok(Ok(turn)) => Ok(turn),
+            Ok(Err(_)) | Err(_) => {
+                let problem =
+                    format!("{RANGES_MAX} ranges are read at a time, and others came first");
+                Err(CoordError::Overloaded(problem).into())
+            }
+        }
+    }
+}

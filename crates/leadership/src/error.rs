@@ -1,0 +1,142 @@
+//! Why calls fail, and how each error is sent to a client.
+
+use quorate_meta::RejectReason;
+use quorate_replica::ConsensusError;
+use quorate_rpc::proto::milvus::common;
+use quorate_rpc::status::{self, Code};
+
+/// Why a call was not answered as asked.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum CoordError {
+    /// Another replica leads, or none.
+    #[error("{}", ConsensusError::NotLeader { hint: hint.clone() })]
+    NotLeader {
+        /// Client address of the leader, where known.
+        hint: Option<String>,
+    },
+    /// The leader is still starting, its lease ran out, or the RootCoord of its Milvus does not answer.
+    #[error("{}", ConsensusError::NotReady(.0.clone()))]
+    NotReady(String),
+    /// Too many requests wait already.
+    #[error("overloaded: {0}; try again later")]
+    Overloaded(String),
+    /// Disks are nearly full; the text says whose and what to do.
+    #[error("{0}")]
+    ReadOnly(String),
+    /// The command may or may not have been carried out.
+    #[error("{}", ConsensusError::Unknown(.0.clone()))]
+    Unknown(String),
+    /// The command breaks a rule of the domain.
+    #[error("{1}")]
+    Rejected(RejectReason, String),
+    /// The request is invalid.
+    #[error("{0}")]
+    Invalid(String),
+    /// No index has the requested name.
+    #[error("index not found[indexName={0}]")]
+    IndexNotFound(String),
+    /// No such access token.
+    #[error("there is no token {0}; `quorate tokens list` shows those there are")]
+    TokenNotFound(String),
+    /// A data node cannot be called under the address it gives.
+    #[error("{0}")]
+    Unreachable(String),
+    /// Something failed inside this replica.
+    #[error("internal error: {0}")]
+    Internal(String),
+}
+
+impl CoordError {
+    /// The Milvus code for this error.
+    pub fn code(&self) -> Code {
+        match self {
+            Self::NotLeader { .. } | Self::NotReady(_) => Code::ServiceNotReady,
+            Self::Overloaded(_) => Code::TooManyRequests,
+            Self::ReadOnly(_) => Code::ServiceResourceInsufficient,
+            Self::Unknown(_) => Code::Timeout,
+            Self::Invalid(_) | Self::TokenNotFound(_) => Code::ParameterInvalid,
+            Self::Internal(_) => Code::ServiceInternal,
+            Self::IndexNotFound(_) => Code::IndexNotFound,
+            Self::Unreachable(_) => Code::NodeNotAvailable,
+            Self::Rejected(reason, _) => match reason {
+                RejectReason::CollectionNotFound => Code::CollectionNotFound,
+                RejectReason::PartitionNotFound => Code::PartitionNotFound,
+                RejectReason::ChannelNotFound => Code::ChannelNotFound,
+                RejectReason::SegmentNotFound => Code::SegmentNotFound,
+                RejectReason::NodeNotFound => Code::NodeNotFound,
+                RejectReason::Invalid | RejectReason::Exists => Code::ParameterInvalid,
+                RejectReason::OverLimit => Code::ServiceQuotaExceeded,
+                RejectReason::Fenced | RejectReason::FilesChanged => Code::ServiceNotReady,
+                RejectReason::RowsStored | RejectReason::IllegalState => Code::UnexpectedError,
+            },
+        }
+    }
+
+    /// Whether the caller must look for the leader again. Such errors are always sent as gRPC errors,
+    /// so that clients and forwarders try another replica.
+    pub fn is_transport(&self) -> bool {
+        matches!(
+            self,
+            Self::NotLeader { .. } | Self::NotReady(_) | Self::Unknown(_)
+        )
+    }
+
+    /// Whether something that the request names does not exist. `IndexNotFound` without a name means an empty list.
+    pub fn is_not_found(&self) -> bool {
+        match self {
+            Self::IndexNotFound(name) => !name.is_empty(),
+            Self::TokenNotFound(_) => true,
+            Self::Rejected(reason, _) => matches!(
+                reason,
+                RejectReason::CollectionNotFound
+                    | RejectReason::PartitionNotFound
+                    | RejectReason::ChannelNotFound
+                    | RejectReason::SegmentNotFound
+                    | RejectReason::NodeNotFound
+            ),
+            _ => false,
+        }
+    }
+
+    /// As a gRPC status, for our own services.
+    pub fn to_grpc(&self) -> tonic::Status {
+        let text = self.to_string();
+        match self {
+            Self::NotLeader { hint } => {
+                let refusal = status::not_applied(tonic::Status::unavailable(text));
+                match hint {
+                    Some(leader) => status::with_leader(refusal, leader),
+                    None => refusal,
+                }
+            }
+            Self::NotReady(_) => status::not_applied(tonic::Status::unavailable(text)),
+            Self::Overloaded(_) | Self::ReadOnly(_) => {
+                status::not_applied(status::to_grpc(self.code(), text))
+            }
+            Self::Unknown(_) => tonic::Status::deadline_exceeded(text),
+            Self::TokenNotFound(_) => tonic::Status::not_found(text),
+            Self::Rejected(RejectReason::Exists, _) => tonic::Status::already_exists(text),
+            _ => status::to_grpc(self.code(), text),
+        }
+    }
+
+    /// As a Milvus status body. Domain refusals are gRPC OK with such a body, as in Milvus.
+    pub fn to_body(&self) -> common::Status {
+        status::fail(self.code(), self.to_string())
+    }
+}
+
+impl From<ConsensusError> for CoordError {
+    fn from(error: ConsensusError) -> Self {
+        match error {
+            ConsensusError::NotLeader { hint } => Self::NotLeader { hint },
+            ConsensusError::NotReady(reason) => Self::NotReady(reason),
+            ConsensusError::ReadOnly(reason) => Self::ReadOnly(reason),
+            ConsensusError::Refused(reason) => Self::Rejected(RejectReason::IllegalState, reason),
+            ConsensusError::Unknown(reason) => Self::Unknown(reason),
+        }
+    }
+}
+
+/// Results of the coordinator.
+pub type Result<T> = std::result::Result<T, CoordError>;

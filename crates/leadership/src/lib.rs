@@ -1,0 +1,35 @@
+//! Leadership of a replica: what every subsystem needs to change and read the replicated state.
+//!
+//! Each replica has one [`Node`]: its Raft node, the proposer and read barriers. While the replica leads, the node has an
+//! [`Epoch`]: the term, timestamps, ids and fenced proposals. The DataCoord and the etcd server are [`Subsystem`]s: each
+//! opens its own state and loops when an epoch begins, and drops them when it ends. A successor needs none of it.
+
+mod clock;
+mod clock_faults;
+mod clock_gap;
+mod epoch;
+mod error;
+mod ids;
+mod lifecycle;
+mod loops;
+mod metrics;
+mod node;
+pub mod own_state;
+mod physical;
+mod proposer;
+mod read_barriers;
+mod settings;
+pub mod snapshots;
+
+pub use clock::TimestampAllocator;
+pub use clock_gap::clocks_behind_ms;
+pub use epoch::{DRILL_TICKET, Epoch, RESTORE_TICKET};
+pub use error::{CoordError, Result};
+pub use ids::IdAllocator;
+pub use lifecycle::Subsystem;
+pub use loops::Loops;
+pub use loops::time::correct_clocks;
+pub use metrics::METRICS;
+pub use node::Node;
+pub use proposer::{ProposeTimes, Proposer};
+pub use settings::LeadershipSettings;

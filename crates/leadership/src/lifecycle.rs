@@ -1,0 +1,133 @@
+//! From election to loops and back: `Follower → Starting → Leading → Stopping`.
+//!
+//! The epoch is unpublished early: when the leader lease ends (openraft goes on calling itself Leader
+//! without a quorum), on transfer, and on stop. Stop for one term completes before start for the next,
+//! even leader → leader.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_meta::command::{Command, encode_entry, fenced};
+use quorate_meta::{Ts, pb};
+use quorate_planted::planted;
+use tokio::task::JoinSet;
+
+use crate::epoch::Epoch;
+use crate::error::Result;
+use crate::loops::Loops;
+use crate::metrics;
+use crate::node::Node;
+
+/// Loops get this long to end; then they are aborted.
+const STOP_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// A part of a replica that has state and loops of its own while the replica leads.
+pub trait Subsystem: Send + Sync {
+    /// Opens that state and adds the loops. They start when every subsystem has begun the epoch.
+    fn begin_epoch(self: Arc<Self>, epoch: &Arc<Epoch>, loops: &mut Loops);
+
+    /// Drops that state. The loops are cancelled afterwards.
+    fn end_epoch(&self);
+}
+
+struct Leading {
+    epoch: Arc<Epoch>,
+    tasks: JoinSet<()>,
+}
+
+/// Follows this replica's leadership until the node stops.
+pub(crate) async fn run(node: Arc<Node>, subsystems: Vec<Arc<dyn Subsystem>>) {
+    let mut changes = node.consensus().changes();
+    let check = node.settings().lease_check_interval;
+    let mut leading: Option<Leading> = None;
+    loop {
+        let term = node.consensus().leading_term();
+        let serves = term.is_some() && node.consensus().lease_runs();
+        let keep = serves && leading.as_ref().map(|l| l.epoch.term) == term;
+        if !keep && let Some(ended) = leading.take() {
+            stop(&node, &subsystems, ended).await;
+            continue;
+        }
+        if leading.is_none()
+            && serves
+            && let Some(term) = term
+        {
+            match start(&node, &subsystems, term).await {
+                Ok(started) => leading = Some(started),
+                Err(error) => tracing::info!(term, %error, "leadership not taken up yet"),
+            }
+        }
+        tokio::select! {
+            biased;
+            () = node.stopping().cancelled() => break,
+            // Leadership may also end without a change of Raft's metrics, so the lease is checked often.
+            () = tokio::time::sleep(check) => {}
+            goes_on = changes.next() => if !goes_on { break },
+        }
+    }
+    if let Some(ended) = leading.take() {
+        stop(&node, &subsystems, ended).await;
+    }
+}
+
+async fn start(node: &Arc<Node>, subsystems: &[Arc<dyn Subsystem>], term: u64) -> Result<Leading> {
+    let started = tokio::time::Instant::now();
+    let consensus = node.consensus();
+    // Once applied here, so are all entries of earlier leaders. It has no time: this machine's clock may be wrong.
+    let mut begin = vec![Command::BeginEpoch(pb::BeginEpoch {
+        term,
+        node_id: consensus.node_id().0,
+        wall_ms: node.clocks_ms(),
+        handed_over: consensus.handover_before(term).unwrap_or_default(),
+    })];
+    let level = node.first_level();
+    if level > 0 && node.state().epoch() == 0 {
+        // First, so that the event of the first leader is kept, too.
+        begin.insert(
+            0,
+            Command::RaiseFeatureLevel(pb::RaiseFeatureLevel { level }),
+        );
+    }
+    let begin = begin
+        .into_iter()
+        .map(|command| fenced(term, Ts::ZERO, command));
+    consensus
+        .propose(
+            encode_entry(begin.collect()),
+            node.settings().propose_timeout,
+        )
+        .await?;
+    let epoch = Epoch::open(node, term).await?;
+    epoch.check_lease()?;
+    let mut loops = Loops::new(node, &epoch);
+    for subsystem in subsystems {
+        subsystem.clone().begin_epoch(&epoch, &mut loops);
+    }
+    // Last, so that a request which finds this replica leading finds every subsystem ready.
+    node.publish(Some(epoch.clone()));
+    let tasks = loops.spawn();
+    metrics::LEADER_READY_SECONDS.record(started.elapsed().as_secs_f64());
+    tracing::info!(term, took = ?started.elapsed(), "leading");
+    Ok(Leading { epoch, tasks })
+}
+
+async fn stop(node: &Arc<Node>, subsystems: &[Arc<dyn Subsystem>], mut ended: Leading) {
+    node.publish(None);
+    for subsystem in subsystems {
+        subsystem.end_epoch();
+    }
+    if planted("loops-outlive-leadership") {
+        ended.tasks.detach_all();
+        return;
+    }
+    ended.epoch.cancel.cancel();
+    let all = async { while ended.tasks.join_next().await.is_some() {} };
+    if tokio::time::timeout(STOP_TIMEOUT, all).await.is_err() {
+        tracing::warn!(
+            term = ended.epoch.term,
+            "loops did not end in time; aborting them"
+        );
+        ended.tasks.shutdown().await;
+    }
+    tracing::info!(term = ended.epoch.term, "no longer leading");
+}

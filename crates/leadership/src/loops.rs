@@ -1,0 +1,64 @@
+//! The loops of an epoch, and the two that leadership runs itself.
+
+pub(crate) mod time;
+mod timestamps;
+
+use std::sync::Arc;
+
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use quorate_runtime::tasks::run_restarting_until;
+use tokio::task::JoinSet;
+use tokio_util::sync::CancellationToken;
+
+use crate::epoch::Epoch;
+use crate::node::Node;
+
+type Loop = Box<dyn Fn() -> BoxFuture<'static, ()> + Send + Sync>;
+
+/// The loops that run for as long as an epoch lasts.
+pub struct Loops {
+    cancel: CancellationToken,
+    loops: Vec<(&'static str, Loop)>,
+}
+
+impl Loops {
+    pub(crate) fn new(node: &Arc<Node>, epoch: &Arc<Epoch>) -> Self {
+        let mut loops = Self {
+            cancel: epoch.cancel.clone(),
+            loops: Vec::new(),
+        };
+        loops.add("time", node, epoch, time::run);
+        loops.add("timestamps", node, epoch, timestamps::run);
+        loops
+    }
+
+    /// Adds a loop, which gets its subsystem and that subsystem's state in this epoch. Loops remember nothing but hints,
+    /// so one that panics is started again.
+    pub fn add<O, S, F>(
+        &mut self,
+        name: &'static str,
+        owner: &Arc<O>,
+        state: &Arc<S>,
+        run: impl Fn(Arc<O>, Arc<S>) -> F + Send + Sync + 'static,
+    ) where
+        O: Send + Sync + 'static,
+        S: Send + Sync + 'static,
+        F: Future<Output = ()> + Send + 'static,
+    {
+        let (owner, state) = (owner.clone(), state.clone());
+        let run = move || run(owner.clone(), state.clone()).boxed();
+        self.loops.push((name, Box::new(run)));
+    }
+
+    pub(crate) fn spawn(self) -> JoinSet<()> {
+        let mut tasks = JoinSet::new();
+        for (name, run) in self.loops {
+            let cancel = self.cancel.clone();
+            tasks.spawn(async move {
+                run_restarting_until(name, &cancel, run).await;
+            });
+        }
+        tasks
+    }
+}

@@ -1,0 +1,59 @@
+//! Metrics of proposals and of changes of leadership.
+
+use std::time::Duration;
+
+use quorate_runtime::metrics::{
+    COUNTS, Counter, Histogram, Label, MILLISECONDS, Metric, Publisher, SECONDS, declare,
+};
+
+declare! {
+    pub static METRICS;
+
+    /// Time from proposing an entry to its answer.
+    static PROPOSE_MS: Histogram = Histogram::new(&MILLISECONDS, Metric {
+        name: "milvus_datacoord_raft_propose_latency_ms",
+        text: "Milliseconds from proposing a log entry to its being applied",
+        publisher: Publisher::ReplicaThatLed,
+        unit: "ms",
+        question: "How long does a log entry take from being proposed to being applied, or given up?",
+        labels: [],
+    });
+
+    /// Commands in each entry.
+    static ENTRY_COMMANDS: Histogram = Histogram::new(&COUNTS, Metric {
+        name: "quorate_entry_commands",
+        text: "Commands in a log entry",
+        publisher: Publisher::ReplicaThatLed,
+        unit: "commands",
+        question: "How many commands share one log entry?",
+        labels: [],
+    });
+
+    /// Commands that were refused before they were proposed.
+    pub(crate) static WRITES_REFUSED: Counter<1> = Counter::new(Metric {
+        name: "quorate_writes_refused_total",
+        text: "Writes refused since too many wait, or since disks are nearly full",
+        publisher: Publisher::ReplicaThatLed,
+        unit: "writes",
+        question: "Are writes refused, because more arrive than the disks can take (`overload`, see \
+            `quorate.limits.proposals`), or because [disks are nearly full](operations.md#disks) (`read-only`)?",
+        labels: [Label::known(&["reason"], || vec!["overload", "read-only"])],
+    });
+
+    /// Time from an election that is won to the first request that can be served.
+    pub(crate) static LEADER_READY_SECONDS: Histogram = Histogram::new(&SECONDS, Metric {
+        name: "milvus_datacoord_leader_ready_seconds",
+        text: "Seconds from winning an election to serving",
+        publisher: Publisher::ReplicaThatLed,
+        unit: "seconds",
+        question: "How long does a new leader take from its election until it serves? `_count` has the changes of \
+            leadership",
+        labels: [],
+    });
+}
+
+/// Records that an entry with this many commands was proposed and answered.
+pub(crate) fn proposed(commands: usize, took: Duration) {
+    PROPOSE_MS.record(took.as_secs_f64() * 1e3);
+    ENTRY_COMMANDS.record(commands as f64);
+}

@@ -1,0 +1,260 @@
+//! What a replica has whether it leads or not: its Raft node, the proposer, read barriers and the clocks.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::Duration;
+
+use arc_swap::{ArcSwap, ArcSwapOption};
+use parking_lot::RwLockReadGuard;
+use quorate_meta::State;
+use quorate_planted::planted;
+use quorate_replica::Consensus;
+use quorate_replica::clock::Clocks;
+use quorate_rpc::forward::{LeaderLocation, Leadership, Settled};
+use quorate_runtime::tasks::run_essential;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+
+use crate::clock_faults::ClockFaults;
+use crate::epoch::Epoch;
+use crate::error::{CoordError, Result};
+use crate::lifecycle::{self, Subsystem};
+use crate::own_state::{is_caught_up, staleness};
+use crate::proposer::Proposer;
+use crate::read_barriers::ReadBarriers;
+use crate::settings::LeadershipSettings;
+use crate::snapshots::SNAPSHOTS_MAX;
+
+/// One replica, as its subsystems see it.
+pub struct Node {
+    settings: ArcSwap<LeadershipSettings>,
+    consensus: Consensus,
+    proposer: Proposer,
+    reader: ReadBarriers,
+    wall: Arc<dyn Clocks>,
+    /// See [`set_first_feature_level`](Self::set_first_feature_level).
+    first_level: AtomicU32,
+    clock_faults: ClockFaults,
+    epoch: ArcSwapOption<Epoch>,
+    /// Notified of each change of `epoch`.
+    published: watch::Sender<()>,
+    /// One permit for each snapshot that may be read at a time.
+    snapshots: Arc<Semaphore>,
+    cancel: CancellationToken,
+    tasks: TaskTracker,
+}
+
+impl Node {
+    /// Wraps a running Raft node. No epoch begins before [`start`](Self::start).
+    pub fn new(
+        settings: LeadershipSettings,
+        consensus: Consensus,
+        wall: Arc<dyn Clocks>,
+    ) -> Arc<Self> {
+        let cancel = CancellationToken::new();
+        let timeout = settings.propose_timeout;
+        Arc::new(Self {
+            proposer: Proposer::start(
+                consensus.clone(),
+                settings.proposals_max,
+                timeout,
+                cancel.clone(),
+            ),
+            reader: ReadBarriers::new(consensus.clone(), timeout),
+            settings: ArcSwap::from_pointee(settings),
+            consensus,
+            wall,
+            first_level: AtomicU32::new(0),
+            clock_faults: ClockFaults::default(),
+            epoch: ArcSwapOption::empty(),
+            published: watch::Sender::new(()),
+            snapshots: Arc::new(Semaphore::new(SNAPSHOTS_MAX)),
+            cancel,
+            tasks: TaskTracker::new(),
+        })
+    }
+
+    /// Begins an epoch in these subsystems whenever this replica becomes the leader, until [`stop`](Self::stop).
+    pub fn start(self: &Arc<Self>, subsystems: Vec<Arc<dyn Subsystem>>) {
+        // Essential, because what this task knows of its epoch cannot be learned again within the same term.
+        let leading = lifecycle::run(self.clone(), subsystems);
+        self.tasks.spawn(run_essential("leadership", leading));
+        self.tasks.close();
+    }
+
+    /// Stops loops and proposing; leadership itself ends with the Raft node.
+    pub async fn stop(&self) {
+        self.cancel.cancel();
+        // Leadership bounds the time of its own stop. This timeout only guards against a bug there.
+        if tokio::time::timeout(Duration::from_secs(10), self.tasks.wait())
+            .await
+            .is_err()
+        {
+            tracing::error!("the coordinator's tasks did not end in 10 s");
+        }
+    }
+
+    /// Cancelled when this replica stops.
+    pub fn stopping(&self) -> &CancellationToken {
+        &self.cancel
+    }
+
+    /// The current settings.
+    pub fn settings(&self) -> Arc<LeadershipSettings> {
+        self.settings.load_full()
+    }
+
+    /// Replaces the settings. The proposer keeps its limits, and an epoch its windows.
+    pub fn apply_settings(&self, settings: LeadershipSettings) {
+        self.settings.store(Arc::new(settings));
+    }
+
+    /// Sets the feature level with which a new cluster begins, if this replica is its first leader. All first members
+    /// must support it: the cluster can then use all that they have in common at once.
+    pub fn set_first_feature_level(&self, level: u32) {
+        self.first_level.store(level, Ordering::Relaxed);
+    }
+
+    pub(crate) fn first_level(&self) -> u32 {
+        self.first_level.load(Ordering::Relaxed)
+    }
+
+    /// The Raft node.
+    pub fn consensus(&self) -> &Consensus {
+        &self.consensus
+    }
+
+    /// Index of the last log entry that is applied here.
+    pub fn applied_index(&self) -> u64 {
+        let applied = self.consensus.store().applied();
+        applied.log_id.map_or(0, |id| id.index)
+    }
+
+    /// Proposes commands that need no epoch.
+    pub fn proposer(&self) -> &Proposer {
+        &self.proposer
+    }
+
+    pub(crate) fn reader(&self) -> &ReadBarriers {
+        &self.reader
+    }
+
+    pub(crate) fn clocks(&self) -> &Arc<dyn Clocks> {
+        &self.wall
+    }
+
+    /// The time by the wall clocks of a majority, in milliseconds since the Unix epoch; by this machine's while the
+    /// others are not known.
+    pub fn clocks_ms(&self) -> u64 {
+        let shown = self.wall.wall_clocks();
+        shown.reached_ms.unwrap_or(shown.own_ms)
+    }
+
+    pub(crate) fn publish(&self, epoch: Option<Arc<Epoch>>) {
+        self.epoch.store(epoch);
+        self.published.send_replace(());
+    }
+
+    /// The term in which this replica serves as the leader; none when it does not.
+    pub fn serving_term(&self) -> Option<u64> {
+        self.epoch.load().as_ref().map(|epoch| epoch.term)
+    }
+
+    /// Whether this replica leads and its loops run.
+    pub fn is_leading(&self) -> bool {
+        self.epoch.load().is_some()
+    }
+
+    /// The error for a request that needs an epoch while there is none.
+    pub fn not_leading(&self) -> CoordError {
+        match self.consensus.leader() {
+            Some((id, _)) if id == self.consensus.node_id() => {
+                CoordError::NotReady("leadership is being taken up or has lost its quorum".into())
+            }
+            leader => CoordError::NotLeader {
+                hint: leader.map(|(_, member)| member.client_addr),
+            },
+        }
+    }
+
+    /// Compares the replicas' clocks; to be called about once a second.
+    pub fn check_clocks(&self) {
+        let now = self.epoch.load().as_ref().map(|epoch| epoch.clock.stamp());
+        let state = self.state();
+        self.clock_faults
+            .update(state.time(), now, self.wall.wall_clocks());
+    }
+
+    /// What is wrong with the replicas' clocks, and what to do.
+    pub fn clock_fault(&self) -> Option<String> {
+        self.clock_faults
+            .text(&self.state(), self.settings().clock_confirm)
+    }
+
+    /// The state as applied here, without a barrier.
+    pub fn state(&self) -> RwLockReadGuard<'_, State> {
+        self.consensus.store().machine().read()
+    }
+
+    /// Waits until everything that was acknowledged before this call is applied here. Returns at once for a request that
+    /// may be served from this replica's [own state](crate::own_state).
+    ///
+    /// # Errors
+    /// This replica does not lead, or no quorum confirms it.
+    pub async fn barrier(&self) -> Result<()> {
+        let is_unmarked = planted("unmarked-stale-answers") && self.consensus.leader().is_none();
+        if staleness().is_some() || is_caught_up() || is_unmarked {
+            return Ok(());
+        }
+        self.reader.barrier().await
+    }
+
+    /// Lets the caller read a snapshot until the permit is dropped.
+    ///
+    /// # Errors
+    /// Too many snapshots are being read already.
+    pub fn snapshot_permit(&self) -> Result<OwnedSemaphorePermit> {
+        let permit = self.snapshots.clone().try_acquire_owned();
+        permit.map_err(|_| {
+            CoordError::Overloaded(format!(
+                "{SNAPSHOTS_MAX} snapshots of this replica are being read already"
+            ))
+        })
+    }
+}
+
+impl Leadership for Node {
+    fn leader(&self) -> LeaderLocation {
+        match self.consensus.leader() {
+            // Elected, but it does not serve yet, or has lost touch with its quorum.
+            Some((id, _)) if id == self.consensus.node_id() && !self.is_leading() => {
+                LeaderLocation::Unknown
+            }
+            Some((id, _)) if id == self.consensus.node_id() => LeaderLocation::Here,
+            Some((_, member)) => LeaderLocation::There {
+                client_addr: member.client_addr,
+            },
+            None => LeaderLocation::Unknown,
+        }
+    }
+
+    fn settled(&self) -> Settled<'_> {
+        Box::pin(async {
+            // Subscribed before the first check, so that no change is missed.
+            let mut raft = self.consensus.changes();
+            let mut published = self.published.subscribe();
+            while self.leader() == LeaderLocation::Unknown {
+                tokio::select! {
+                    goes_on = raft.next() => if !goes_on { return },
+                    _ = published.changed() => {}
+                }
+            }
+        })
+    }
+
+    fn leaderless_for(&self) -> Duration {
+        // Only the server knows when a leader was last heard from.
+        Duration::ZERO
+    }
+}

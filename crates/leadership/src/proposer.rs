@@ -1,0 +1,497 @@
+//! Turns commands into log entries: all commands that wait share one entry.
+//!
+//! One task takes commands from the queue, up to an entry's limits. While an entry is in flight, the next one is
+//! proposed only if it is full: replicating an entry costs nearly the same, however many commands it has. So entries
+//! grow when disks are slow or processors are busy. TCP treats small segments likewise (Nagle's algorithm, RFC 896).
+
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
+use prost::Message;
+use quorate_meta::command::{
+    COMMAND_BYTES_MAX, Command, CommandOutcome, ENTRY_BYTES_TARGET, ENTRY_COMMANDS_MAX,
+    decode_outcomes, encode_entry,
+};
+use quorate_meta::decide::LogPos;
+use quorate_meta::pb;
+use quorate_replica::Consensus;
+use quorate_replica::machine::{etcd_change, is_wide};
+use quorate_runtime::tasks::run_restarting_until;
+use tokio::sync::{Mutex, mpsc, oneshot};
+use tokio_util::sync::CancellationToken;
+
+use crate::error::{CoordError, Result};
+use crate::metrics;
+
+/// Most entries in flight.
+const IN_FLIGHT_MAX: usize = 2;
+
+type Answer = oneshot::Sender<Result<CommandOutcome>>;
+
+struct Waiting {
+    stamped: pb::Stamped,
+    bytes: usize,
+    kind: Kind,
+    answer: Answer,
+}
+
+/// What a command changes. `ManyKeys` and `Metadata` never share an entry: changing many keys can take seconds, and the
+/// state can be read meanwhile only if the entry changes no metadata.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Kind {
+    /// A few keys behind etcd's API.
+    #[default]
+    Keys,
+    /// Any number of them.
+    ManyKeys,
+    /// The metadata.
+    Metadata,
+}
+
+impl Kind {
+    /// # Errors
+    /// Apply could not read the command.
+    fn of(stamped: &pb::Stamped) -> Result<Self> {
+        let change = etcd_change(stamped);
+        let change = change.map_err(|error| CoordError::Invalid(error.to_string()))?;
+        Ok(match (&stamped.command, change) {
+            (Some(Command::Etcd(_)), Some(change)) if is_wide(&change) => Self::ManyKeys,
+            (Some(Command::Etcd(_)), _) => Self::Keys,
+            _ => Self::Metadata,
+        })
+    }
+}
+
+/// How many log entries this replica has proposed since its start, and how long they took altogether until they were
+/// applied or given up.
+#[derive(Debug, Default)]
+pub struct ProposeTimes {
+    entries: AtomicU64,
+    micros: AtomicU64,
+}
+
+impl ProposeTimes {
+    fn add(&self, took: Duration) {
+        let micros = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
+        self.entries.fetch_add(1, Ordering::Relaxed);
+        self.micros.fetch_add(micros, Ordering::Relaxed);
+    }
+
+    /// The entries, and their time.
+    pub fn sums(&self) -> (u64, Duration) {
+        let micros = self.micros.load(Ordering::Relaxed);
+        let entries = self.entries.load(Ordering::Relaxed);
+        (entries, Duration::from_micros(micros))
+    }
+}
+
+/// Takes commands and proposes them. Cheap to clone.
+#[derive(Clone)]
+pub struct Proposer {
+    queue: mpsc::Sender<Waiting>,
+    consensus: Consensus,
+    timeout: Duration,
+    times: Arc<ProposeTimes>,
+}
+
+impl Proposer {
+    /// Starts the proposing task; it ends with `cancel`.
+    pub(crate) fn start(
+        consensus: Consensus,
+        queue_max: usize,
+        timeout: Duration,
+        cancel: CancellationToken,
+    ) -> Self {
+        let (queue, waiting) = mpsc::channel(queue_max.max(1));
+        // If a panic cuts an entry off, its callers are told that it may yet be applied.
+        let waiting = Arc::new(Mutex::new(waiting));
+        let times = Arc::new(ProposeTimes::default());
+        let proposing = Proposing {
+            consensus: Arc::new(consensus.clone()),
+            timeout,
+            times: times.clone(),
+        };
+        tokio::spawn(async move {
+            let run = || run(proposing.clone(), waiting.clone(), cancel.clone());
+            run_restarting_until("proposer", &cancel, run).await;
+        });
+        Self {
+            queue,
+            consensus,
+            timeout,
+            times,
+        }
+    }
+
+    /// How long log entries take.
+    pub fn times(&self) -> &ProposeTimes {
+        &self.times
+    }
+
+    /// Proposes a command and waits for its outcome. A command that the current state would refuse, or has seen before,
+    /// is answered without a log entry. A read barrier comes first, because the state here may be stale.
+    ///
+    /// # Errors
+    /// `ReadOnly` and `Overloaded`: surely not proposed. `Unknown`: it may yet be applied.
+    pub async fn propose(&self, stamped: pb::Stamped) -> Result<CommandOutcome> {
+        self.offer(stamped, false).await
+    }
+
+    /// Like [`propose`](Self::propose), for commands that a new leader needs even to serve reads. They are
+    /// proposed while other writes are refused because disks are nearly full.
+    ///
+    /// # Errors
+    /// As [`propose`](Self::propose), except `ReadOnly`.
+    pub async fn propose_essential(&self, stamped: pb::Stamped) -> Result<CommandOutcome> {
+        self.offer(stamped, true).await
+    }
+
+    async fn offer(&self, stamped: pb::Stamped, needed: bool) -> Result<CommandOutcome> {
+        let kind = Kind::of(&stamped)?;
+        if !matches!(self.decide(&stamped)?, CommandOutcome::Done(_)) {
+            // Boxed: this is rare, and its future is ten times as large as all the rest.
+            Box::pin(self.consensus.barrier(self.timeout)).await?;
+            let outcome = self.decide(&stamped)?;
+            if !matches!(outcome, CommandOutcome::Done(_)) {
+                return Ok(outcome);
+            }
+        }
+        if !needed {
+            let writes = self.consensus.check_writes();
+            writes.inspect_err(|_| metrics::WRITES_REFUSED.with(["read-only"]).increment(1))?;
+        }
+        let bytes = stamped.encoded_len();
+        if bytes > COMMAND_BYTES_MAX {
+            return Err(CoordError::Invalid(format!(
+                "the request makes a log entry of {bytes} bytes; at most {COMMAND_BYTES_MAX} are \
+                 possible: split it"
+            )));
+        }
+        let (answer, outcome) = oneshot::channel();
+        let waiting = Waiting {
+            stamped,
+            bytes,
+            kind,
+            answer,
+        };
+        self.queue.try_send(waiting).map_err(|error| match error {
+            mpsc::error::TrySendError::Full(_) => {
+                metrics::WRITES_REFUSED.with(["overload"]).increment(1);
+                CoordError::Overloaded("too many commands wait to be proposed".into())
+            }
+            mpsc::error::TrySendError::Closed(_) => {
+                CoordError::NotReady("this replica is stopping".into())
+            }
+        })?;
+        match tokio::time::timeout(self.timeout * 2, outcome).await {
+            Ok(Ok(outcome)) => outcome,
+            Ok(Err(_)) | Err(_) => Err(CoordError::Unknown(
+                "the proposal was not answered; it may yet be applied".into(),
+            )),
+        }
+    }
+
+    /// Decides a command as apply will, on the current state here, and proposes nothing. A panic fails only
+    /// this request, instead of stopping every replica at the same index.
+    ///
+    /// # Errors
+    /// The decision panicked, or apply could not read the command.
+    pub fn dry_run(&self, stamped: &pb::Stamped) -> Result<CommandOutcome> {
+        Kind::of(stamped)?;
+        self.decide(stamped)
+    }
+
+    /// Like [`dry_run`](Self::dry_run), for a command that apply can read.
+    fn decide(&self, stamped: &pb::Stamped) -> Result<CommandOutcome> {
+        let machine = self.consensus.store().machine();
+        let pos = LogPos {
+            term: self.consensus.leading_term().unwrap_or_default(),
+            index: machine.applied_index() + 1,
+            ordinal: 0,
+        };
+        catch_unwind(AssertUnwindSafe(|| machine.read().dry_run(pos, stamped))).map_err(|_| {
+            CoordError::Internal("deciding this request panicked; it was not proposed".into())
+        })
+    }
+}
+
+/// What the proposing task needs for each entry.
+#[derive(Clone)]
+struct Proposing {
+    consensus: Arc<Consensus>,
+    timeout: Duration,
+    times: Arc<ProposeTimes>,
+}
+
+async fn run(
+    proposing: Proposing,
+    waiting: Arc<Mutex<mpsc::Receiver<Waiting>>>,
+    cancel: CancellationToken,
+) {
+    let mut waiting = waiting.lock().await;
+    let mut in_flight = FuturesUnordered::new();
+    let mut next = Batch::default();
+    loop {
+        next.fill(&mut waiting);
+        if next.may_go(in_flight.len()) {
+            // Calls that have already arrived hand in their commands first, so that these join the same entry.
+            tokio::task::yield_now().await;
+            next.fill(&mut waiting);
+            in_flight.push(propose_batch(proposing.clone(), next.take()));
+        }
+        tokio::select! {
+            biased;
+            () = cancel.cancelled() => return,
+            Some(()) = in_flight.next() => {}
+            more = waiting.recv(), if !next.is_full() => {
+                let Some(more) = more else { return };
+                next.add(more);
+            }
+        }
+    }
+}
+
+/// The commands of the next entry.
+#[derive(Default)]
+struct Batch {
+    commands: Vec<Waiting>,
+    bytes: usize,
+    /// The kind of the commands in it that are not `Keys`, if there are any. `Keys` fit into every entry.
+    kind: Kind,
+    /// The command that did not fit. It begins the next entry.
+    held: Option<Waiting>,
+}
+
+impl Batch {
+    fn add(&mut self, command: Waiting) {
+        let kinds = [self.kind, command.kind];
+        let goes_along = kinds.contains(&Kind::Keys) || self.kind == command.kind;
+        let has_room = self.bytes + command.bytes <= ENTRY_BYTES_TARGET;
+        if self.commands.is_empty() || (goes_along && has_room) {
+            if command.kind != Kind::Keys {
+                self.kind = command.kind;
+            }
+            self.bytes += command.bytes;
+            self.commands.push(command);
+        } else {
+            self.held = Some(command);
+        }
+    }
+
+    fn is_full(&self) -> bool {
+        self.held.is_some() || self.commands.len() >= ENTRY_COMMANDS_MAX
+    }
+
+    /// Adds everything that waits, up to the limits of an entry.
+    fn fill(&mut self, waiting: &mut mpsc::Receiver<Waiting>) {
+        while !self.is_full()
+            && let Ok(command) = waiting.try_recv()
+        {
+            self.add(command);
+        }
+    }
+
+    /// Whether the batch may be proposed while `in_flight` entries are in flight.
+    fn may_go(&self, in_flight: usize) -> bool {
+        let in_flight_max = if self.is_full() { IN_FLIGHT_MAX } else { 1 };
+        !self.commands.is_empty() && in_flight < in_flight_max
+    }
+
+    /// Takes its commands out. A held command begins the next batch.
+    fn take(&mut self) -> Vec<Waiting> {
+        let Self { commands, held, .. } = std::mem::take(self);
+        if let Some(held) = held {
+            self.add(held);
+        }
+        commands
+    }
+}
+
+/// Splits a batch into commands and the senders of their outcomes, without those whose callers have given up.
+fn wanted(batch: Vec<Waiting>) -> (Vec<pb::Stamped>, Vec<Answer>) {
+    let wanted = batch
+        .into_iter()
+        .filter(|waiting| !waiting.answer.is_closed());
+    wanted
+        .map(|waiting| (waiting.stamped, waiting.answer))
+        .unzip()
+}
+
+async fn propose_batch(proposing: Proposing, batch: Vec<Waiting>) {
+    let (commands, answers) = wanted(batch);
+    if commands.is_empty() {
+        return;
+    }
+    let started = tokio::time::Instant::now();
+    let entry = encode_entry(commands);
+    let result = proposing.consensus.propose(entry, proposing.timeout).await;
+    let took = started.elapsed();
+    metrics::proposed(answers.len(), took);
+    proposing.times.add(took);
+    match result {
+        Ok(applied) => {
+            let outcomes =
+                decode_outcomes(&applied.reply).filter(|outcomes| outcomes.len() == answers.len());
+            match outcomes {
+                Some(outcomes) => {
+                    for (answer, outcome) in answers.into_iter().zip(outcomes) {
+                        // The caller may have given up.
+                        let _ = answer.send(Ok(outcome));
+                    }
+                }
+                None => answer_all(
+                    answers,
+                    &CoordError::Unknown("apply answered something unreadable".into()),
+                ),
+            }
+        }
+        Err(error) => answer_all(answers, &error.into()),
+    }
+}
+
+fn answer_all(answers: Vec<Answer>, error: &CoordError) {
+    for answer in answers {
+        let _ = answer.send(Err(error.clone()));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_etcd::api::DeleteRangeRequest;
+    use quorate_etcd::log::command::Command as Change;
+    use quorate_meta::Ts;
+    use quorate_meta::command::unfenced;
+
+    use super::*;
+
+    /// A queue of commands of the given sizes in bytes. The `at` of each command is its number.
+    fn queue(sizes: &[usize]) -> mpsc::Receiver<Waiting> {
+        queue_of(sizes.iter().map(|bytes| (*bytes, Kind::Metadata)))
+    }
+
+    fn queue_of(commands: impl ExactSizeIterator<Item = (usize, Kind)>) -> mpsc::Receiver<Waiting> {
+        let (sender, queue) = mpsc::channel(commands.len().max(1));
+        for (at, (bytes, kind)) in (0..).zip(commands) {
+            let stamped = pb::Stamped {
+                at,
+                ..Default::default()
+            };
+            let waiting = Waiting {
+                stamped,
+                bytes,
+                kind,
+                answer: oneshot::channel().0,
+            };
+            assert!(sender.try_send(waiting).is_ok());
+        }
+        queue
+    }
+
+    /// The entries made from a queue, each as the numbers of its commands.
+    fn entries(mut queue: mpsc::Receiver<Waiting>) -> Vec<Vec<u64>> {
+        let (mut batch, mut entries) = (Batch::default(), Vec::new());
+        loop {
+            batch.fill(&mut queue);
+            let entry = batch.take();
+            if entry.is_empty() {
+                return entries;
+            }
+            entries.push(entry.iter().map(|command| command.stamped.at).collect());
+        }
+    }
+
+    fn batch_of(sizes: &[usize]) -> Batch {
+        let mut batch = Batch::default();
+        batch.fill(&mut queue(sizes));
+        batch
+    }
+
+    #[test]
+    fn only_a_full_entry_goes_before_the_last_one_is_answered() {
+        let few = [100; 2];
+        let many = [100; ENTRY_COMMANDS_MAX];
+        let large = [ENTRY_BYTES_TARGET, 1];
+        let cases: [(&[usize], usize); 4] = [
+            (&[], 0),
+            (&few, 1),
+            (&many, IN_FLIGHT_MAX),
+            (&large, IN_FLIGHT_MAX),
+        ];
+        for (sizes, in_flight_max) in cases {
+            let batch = batch_of(sizes);
+            for in_flight in 0..=IN_FLIGHT_MAX {
+                let goes = batch.may_go(in_flight);
+                let commands = sizes.len();
+                assert_eq!(goes, in_flight < in_flight_max, "{commands}, {in_flight}");
+            }
+        }
+    }
+
+    #[test]
+    fn entries_keep_their_limits_and_the_order_of_the_queue() {
+        let mut sizes = vec![100; ENTRY_COMMANDS_MAX + 1];
+        sizes.extend([
+            COMMAND_BYTES_MAX,
+            ENTRY_BYTES_TARGET / 2,
+            ENTRY_BYTES_TARGET,
+        ]);
+        let first: Vec<u64> = (0..ENTRY_COMMANDS_MAX as u64).collect();
+        let next = first.len() as u64;
+        let mut expected = vec![first];
+        expected.extend((next..next + 4).map(|number| vec![number]));
+        assert_eq!(entries(queue(&sizes)), expected);
+    }
+
+    #[test]
+    fn a_change_of_many_keys_shares_no_entry_with_the_metadata() {
+        let kind_of = |command| {
+            let kind = Kind::of(&unfenced(Ts::from_ms(1), command));
+            kind.expect("it can be read")
+        };
+        let [few, many] = ["", "b"].map(|range_end| {
+            let change = quorate_etcd::log::Command {
+                command: Some(Change::DeleteRange(DeleteRangeRequest {
+                    key: "a".into(),
+                    range_end: range_end.into(),
+                    prev_kv: false,
+                })),
+            };
+            kind_of(Command::Etcd(pb::Etcd {
+                command: change.encode_to_vec().into(),
+                ..Default::default()
+            }))
+        });
+        let metadata = kind_of(Command::ReserveIds(pb::ReserveIds { count: 1 }));
+        let kinds = [metadata, few, many, few, many, metadata, few, metadata];
+        let queue = queue_of(kinds.into_iter().map(|kind| (100, kind)));
+        assert_eq!(entries(queue), [vec![0, 1], vec![2, 3, 4], vec![5, 6, 7]]);
+    }
+
+    #[test]
+    fn nothing_is_begun_for_callers_that_have_given_up() {
+        let waiting = |at| {
+            let (answer, outcome) = oneshot::channel();
+            let stamped = pb::Stamped {
+                at,
+                ..Default::default()
+            };
+            let waiting = Waiting {
+                stamped,
+                bytes: 100,
+                kind: Kind::Metadata,
+                answer,
+            };
+            (waiting, outcome)
+        };
+        let (given_up, outcome) = waiting(0);
+        let (patient, _outcome) = waiting(1);
+        drop(outcome);
+        let (commands, answers) = wanted(vec![given_up, patient]);
+        assert_eq!(commands.len(), answers.len());
+        assert!(matches!(&commands[..], [command] if command.at == 1));
+    }
+}

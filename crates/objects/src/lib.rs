@@ -1,0 +1,21 @@
+//! The object store and what describes the files in it: how a store is opened, which cluster owns it, the paths of
+//! binlogs and index files, collection schemas and index parameters.
+//!
+//! This is all that a replica needs. The contents of the files (Parquet, Arrow, HNSW) are in `quorate-binlog` and
+//! `quorate-index`.
+
+mod credentials;
+mod error;
+pub mod index_params;
+pub mod open;
+pub mod owner;
+pub mod path;
+mod s3;
+pub mod schema;
+
+pub use error::BinlogError;
+pub use index_params::{IndexParams, Metric};
+pub use open::ObjectStoreConfig;
+pub use owner::{OwnerMarker, StoreOwner};
+pub use path::{COLUMN_STATS_FIELD, CentroidsPath, IndexPath, LogPath};
+pub use schema::{Field, FieldType, Schema};

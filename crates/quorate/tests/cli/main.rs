@@ -1,0 +1,7 @@
+//! The real binary, as scripts and people use it.
+
+#![allow(clippy::unwrap_used)]
+
+mod commands;
+mod dev;
+mod files;

@@ -1,0 +1,202 @@
+//! An etcd request reaches the leader by one of three paths, and gets the same response on each.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use prost::Message;
+use quorate_rpc::Role;
+use quorate_rpc::proto::etcd as api;
+use quorate_rpc::proto::quorate::peer::relay_client::RelayClient;
+use quorate_rpc::proto::quorate::peer::{ForwardedCall, ForwardedCalls, ForwardedHeader};
+use quorate_tests::cluster::{Cluster, Options, until};
+use tonic::transport::{Channel, Endpoint};
+use tonic::{Code, Request, Status};
+
+use api::kv_client::KvClient;
+use api::request_op::Request as Operation;
+
+use super::access::{switch_on, token};
+
+#[derive(Clone, Copy, Debug)]
+enum Path {
+    /// A small request with plain headers.
+    Fast,
+    /// An unknown header sends it through the layers of the port.
+    Layered,
+    /// In a message of the relay, as a follower forwards it. A real follower would reject it first.
+    Forwarded,
+}
+
+#[derive(Clone, Debug)]
+enum Change {
+    Put(api::PutRequest),
+    Delete(api::DeleteRangeRequest),
+    Txn(api::TxnRequest),
+}
+
+/// A put, a delete and a transaction on one key.
+fn changes(key: &'static str) -> [Change; 3] {
+    let put = api::PutRequest {
+        key: key.into(),
+        ..Default::default()
+    };
+    let delete = api::DeleteRangeRequest {
+        key: key.into(),
+        ..Default::default()
+    };
+    let txn = api::TxnRequest {
+        success: vec![api::RequestOp {
+            request: Some(Operation::RequestPut(put.clone())),
+        }],
+        ..Default::default()
+    };
+    [Change::Put(put), Change::Delete(delete), Change::Txn(txn)]
+}
+
+/// Both client ports of the leader.
+struct Leader {
+    etcd: Channel,
+    clients: Channel,
+}
+
+impl Leader {
+    async fn of(cluster: &Cluster) -> Self {
+        let leader = cluster.leader().await;
+        let address = format!("http://{}", cluster.etcd_endpoints()[leader]);
+        Self {
+            etcd: Endpoint::from_shared(address).unwrap().connect_lazy(),
+            clients: cluster.plain(leader).await,
+        }
+    }
+
+    async fn send(&self, path: Path, token: Option<&str>, change: Change) -> Result<(), Status> {
+        let bearer = token.map(|token| format!("Bearer {token}"));
+        let mut headers = BTreeMap::from_iter(bearer.map(|bearer| ("authorization", bearer)));
+        match path {
+            Path::Fast => {}
+            Path::Layered => drop(headers.insert("x-unknown", "1".into())),
+            Path::Forwarded => return self.forward(headers, change).await,
+        }
+        let mut request = Request::new(());
+        for (name, value) in headers {
+            request.metadata_mut().insert(name, value.parse().unwrap());
+        }
+        let mut kv = KvClient::new(self.etcd.clone());
+        match change {
+            Change::Put(put) => kv.put(request.map(|()| put)).await.map(drop),
+            Change::Delete(delete) => kv.delete_range(request.map(|()| delete)).await.map(drop),
+            Change::Txn(txn) => kv.txn(request.map(|()| txn)).await.map(drop),
+        }
+    }
+
+    async fn forward(
+        &self,
+        mut headers: BTreeMap<&str, String>,
+        change: Change,
+    ) -> Result<(), Status> {
+        let (method, message) = match change {
+            Change::Put(put) => ("Put", put.encode_to_vec()),
+            Change::Delete(delete) => ("DeleteRange", delete.encode_to_vec()),
+            Change::Txn(txn) => ("Txn", txn.encode_to_vec()),
+        };
+        headers.insert(quorate_rpc::headers::FORWARDED, "1".into());
+        let headers = headers.into_iter().map(|(name, value)| ForwardedHeader {
+            name: name.into(),
+            value: value.into(),
+        });
+        let length = u32::try_from(message.len()).unwrap().to_be_bytes();
+        let calls = vec![ForwardedCall {
+            id: 1,
+            path: format!("/etcdserverpb.KV/{method}"),
+            headers: headers.collect(),
+            body: Bytes::from([&[0][..], &length, &message].concat()),
+        }];
+        let mut relay = RelayClient::new(self.clients.clone());
+        let sent = relay.forward(tokio_stream::iter([ForwardedCalls { calls }]));
+        let received = sent.await?.into_inner().message().await?;
+        let answer = received.unwrap().answers.remove(0);
+        let fields = answer.headers.into_iter().chain(answer.trailers);
+        let fields = fields.map(|field| {
+            let value = http::HeaderValue::from_bytes(&field.value).unwrap();
+            (field.name.parse().unwrap(), value)
+        });
+        match Status::from_header_map(&fields.collect()) {
+            Some(status) if status.code() != Code::Ok => Err(status),
+            _ => Ok(()),
+        }
+    }
+
+    async fn revision(&self, token: &str) -> Option<i64> {
+        let mut request = Request::new(api::RangeRequest {
+            key: "any".into(),
+            ..Default::default()
+        });
+        request
+            .metadata_mut()
+            .insert("token", token.parse().unwrap());
+        let response = KvClient::new(self.etcd.clone()).range(request).await.ok()?;
+        Some(response.into_inner().header?.revision)
+    }
+
+    /// Sends each change of `key` down each path. Only what is accepted may raise the revision.
+    async fn expect(&self, reader: &str, token: Option<&str>, key: &'static str, code: Code) {
+        let mut responses = Vec::new();
+        for path in [Path::Fast, Path::Layered, Path::Forwarded] {
+            let before = until("the port serves", async || self.revision(reader).await).await;
+            let mut texts = Vec::new();
+            for change in changes(key) {
+                let status = self.send(path, token, change.clone()).await.err();
+                let status = status.unwrap_or_else(|| Status::ok(""));
+                assert_eq!(status.code(), code, "{path:?}, {change:?}: {status}");
+                // The text names the client's port, which differs between connections.
+                texts.push(
+                    status
+                        .message()
+                        .split(" at 127.")
+                        .next()
+                        .unwrap()
+                        .to_owned(),
+                );
+            }
+            let applied = self.revision(reader).await.unwrap() - before;
+            assert_eq!(
+                applied,
+                if code == Code::Ok { 3 } else { 0 },
+                "{path:?}, {key}"
+            );
+            responses.push(texts);
+        }
+        assert!(
+            responses.iter().all(|texts| *texts == responses[0]),
+            "{responses:?}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn all_three_paths_admit_the_same_requests() {
+    let mut cluster = Cluster::start(Options::new(1, 0).patient()).await;
+    let reader = token(&cluster, Role::Reader).await;
+    let writer = token(&cluster, Role::Writer).await;
+    let create = "tokens create --role writer --name tenant --prefix own/";
+    let created = cluster.cli(&create.split(' ').collect::<Vec<_>>()).await;
+    let tenant = String::from_utf8(created.stdout).unwrap();
+    let cases = [
+        (Some(writer.as_str()), "other/k", Code::Ok),
+        (Some(tenant.trim()), "own/k", Code::Ok),
+        (Some(tenant.trim()), "other/k", Code::PermissionDenied),
+        (Some(reader.as_str()), "own/k", Code::PermissionDenied),
+        (Some("unknown"), "own/k", Code::Unauthenticated),
+        (None, "own/k", Code::Unauthenticated),
+    ];
+
+    let leader = Leader::of(&cluster).await;
+    for (token, key, _) in cases {
+        leader.expect(&reader, token, key, Code::Ok).await;
+    }
+
+    switch_on(&mut cluster).await;
+    for (token, key, code) in cases {
+        leader.expect(&reader, token, key, code).await;
+    }
+}

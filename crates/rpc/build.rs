@@ -54,6 +54,28 @@ fn watches() {
     Builder::new().build_client(false).compile(&[service]);
 }
 
+/// Sends the unary methods of generated code through `codec/unary.rs`. What is not recognized stays as tonic wrote it,
+/// which works too, and takes longer to compile.
+fn erase_unary(code: &str) -> String {
+    const CALL: &str = "self.inner.unary(req, path, codec)";
+    const SERVE_BEGIN: &str = "let codec = ";
+    const SERVE_END: &str = "let res = grpc.unary(method, req)";
+    const SERVE: &str = "let res = crate::codec::unary::serve(method, req, crate::codec::unary::ServerSettings { \
+        accept_compression_encodings, send_compression_encodings, \
+        max_decoding_message_size, max_encoding_message_size })";
+    let code = code.replace(
+        CALL,
+        "crate::codec::unary::call(&mut self.inner, req, path, codec)",
+    );
+    let pieces =
+        code.split_inclusive(SERVE_END)
+            .map(|piece| match piece.rsplit_once(SERVE_BEGIN) {
+                Some((before, _)) if piece.ends_with(SERVE_END) => format!("{before}{SERVE}"),
+                _ => piece.to_owned(),
+            });
+    pieces.collect()
+}
+
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     let root = Path::new("../../proto");
     for file in FILES {
@@ -95,5 +117,11 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         .bytes(".v3electionpb")
         .compile_fds(files)?;
     watches();
+    for file in std::fs::read_dir(&out)? {
+        let path = file?.path();
+        if path.extension().is_some_and(|extension| extension == "rs") {
+            std::fs::write(&path, erase_unary(&std::fs::read_to_string(&path)?))?;
+        }
+    }
     Ok(())
 }

@@ -1,6 +1,8 @@
 //! Encodes and decodes protobuf messages, in buffers of the size that most of them need. A long message does not delay
 //! other calls meanwhile.
 
+pub(crate) mod unary;
+
 use std::marker::PhantomData;
 
 use bytes::Buf;
@@ -36,7 +38,7 @@ fn settings() -> BufferSettings {
     BufferSettings::new(BUFFER_BYTES, YIELD_BYTES)
 }
 
-/// The codec of all generated clients and servers.
+/// The codec of all generated clients and servers. Only streams use it as it is; see [`unary`].
 #[derive(Debug)]
 pub struct MessageCodec<T, U>(PhantomData<(T, U)>);
 

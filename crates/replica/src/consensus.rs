@@ -23,6 +23,7 @@ use quorate_planted::planted;
 use quorate_raft_store::types::term_of;
 use quorate_raft_store::{Member, MemberId, Payload, Raft, StateStore, TypeConfig};
 use quorate_rpc::answer_wait::{self, GivenUp};
+use quorate_runtime::Opaque;
 use tokio::time::Instant;
 
 use crate::error::{ConsensusError, Result};
@@ -39,8 +40,8 @@ pub use status::{Changes, RaftRole, RaftStatus};
 /// This replica's Raft node.
 #[derive(Clone)]
 pub struct Consensus {
-    pub(crate) raft: Raft<MetaMachine>,
-    store: StateStore<MetaMachine>,
+    pub(crate) raft: Opaque<Raft<MetaMachine>>,
+    store: Opaque<StateStore<MetaMachine>>,
     acks: Arc<ReplicationAcks>,
     handovers: Arc<HandoverReasons>,
     /// Length of the leader lease, shortened for clocks that run at different rates.

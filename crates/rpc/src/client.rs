@@ -19,6 +19,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use quorate_runtime::Opaque;
 use tokio::time::Instant;
 use tonic::metadata::{Ascii, MetadataMap, MetadataValue};
 use tonic::service::interceptor::InterceptedService;
@@ -276,7 +277,7 @@ impl tonic::service::Interceptor for RedirectInterceptor {
 /// ```
 #[derive(Clone, Debug)]
 pub struct Client {
-    shared: Arc<Shared>,
+    shared: Opaque<Shared>,
 }
 
 #[derive(Debug)]
@@ -311,7 +312,7 @@ impl Client {
             return Err(ConnectError::NoAddress);
         }
         Ok(Self {
-            shared: Arc::new(Shared {
+            shared: Opaque::new(Shared {
                 targets: Mutex::new(ClientTargets::new(known.clone())),
                 endpoints: known,
                 admitted: Mutex::default(),

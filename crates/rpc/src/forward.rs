@@ -19,6 +19,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue};
 use http_body_util::{BodyExt, Full, Limited};
+use quorate_runtime::Opaque;
 use tonic::body::Body;
 use tonic::transport::Channel;
 use tonic::{Code as GrpcCode, Status};
@@ -93,7 +94,7 @@ pub trait Leadership: Send + Sync {
 /// extensions, as `&'static` [`Call`].
 #[derive(Clone)]
 pub struct ForwardLayer {
-    shared: Arc<Shared>,
+    shared: Opaque<Shared>,
 }
 
 struct Shared {
@@ -134,7 +135,7 @@ impl ForwardLayer {
         stale_reads: bool,
     ) -> Self {
         Self {
-            shared: Arc::new(Shared {
+            shared: Opaque::new(Shared {
                 leadership,
                 stale_reads,
                 options,
@@ -179,7 +180,7 @@ impl<S> Layer<S> for ForwardLayer {
 #[derive(Clone)]
 pub struct Forward<S> {
     inner: S,
-    shared: Arc<Shared>,
+    shared: Opaque<Shared>,
 }
 
 /// Why a forwarded call has no answer.

@@ -18,6 +18,7 @@ use quorate_rpc::proto::milvus::milvus::ComponentStates;
 use quorate_rpc::proto::quorate::admin::{Replica as Member, StatusResponse, WhoAmIResponse};
 use quorate_rpc::proto::quorate::peer::JoinRequest;
 use quorate_rpc::{Role, Staleness, call_origin, status};
+use quorate_runtime::Opaque;
 use tokio::runtime::Handle;
 use tokio::sync::Mutex;
 use tonic::Status;
@@ -46,7 +47,7 @@ pub struct Host {
     config: Config,
     settings: Arc<Running>,
     data_dir: DataDir,
-    security: PortSecurity,
+    security: Opaque<PortSecurity>,
     access: Access,
     replica: ArcSwapOption<Replica>,
     alarms: Arc<Alarms>,
@@ -63,7 +64,7 @@ pub struct Host {
     raft: Handle,
     calls: Handle,
     files: FileBudget,
-    etcd: EtcdShared,
+    etcd: Opaque<EtcdShared>,
     own_reads: OwnReads,
     call_counts: Arc<CallCounts>,
     history: History,
@@ -85,7 +86,7 @@ impl Host {
             config,
             settings,
             data_dir,
-            security,
+            security: Opaque::new(security),
             replica: ArcSwapOption::empty(),
             alarms: Arc::default(),
             stopping: AtomicBool::new(false),
@@ -96,7 +97,7 @@ impl Host {
             raft: Handle::current(),
             calls,
             files,
-            etcd: EtcdShared::default(),
+            etcd: Opaque::new(EtcdShared::default()),
             own_reads: OwnReads::default(),
             call_counts: Arc::default(),
             history: History::default(),

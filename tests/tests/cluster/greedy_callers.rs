@@ -125,10 +125,12 @@ async fn who_asks_for_too_much_harms_nobody() {
             segment_i_ds: (0..segments).collect(),
             ..GetFlushStateRequest::default()
         };
-        let too_large = client
-            .clone()
-            .get_flush_state(flush_state(20_000_000))
-            .await;
+        // One long string: encoding as many ids would stop this thread for longer than the keep-alive allows.
+        let too_large = GetFlushStateRequest {
+            db_name: "x".repeat(78_000_000),
+            ..GetFlushStateRequest::default()
+        };
+        let too_large = client.clone().get_flush_state(too_large).await;
         assert_eq!(too_large.unwrap_err().code(), tonic::Code::OutOfRange);
         let too_many = client.clone().get_flush_state(flush_state(1_000_000)).await;
         let reason = too_many.unwrap().into_inner().status.unwrap().reason;

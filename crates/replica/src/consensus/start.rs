@@ -7,6 +7,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use openraft::async_runtime::watch::WatchReceiver;
 use quorate_raft_store::{LogStore, Member, MemberId, Raft, StateStore};
+use quorate_runtime::Opaque;
 use tokio::time::Instant;
 
 use super::Consensus;
@@ -89,8 +90,8 @@ impl Consensus {
             },
         ));
         Ok(Self {
-            raft,
-            store,
+            raft: Opaque::new(raft),
+            store: Opaque::new(store),
             acks,
             handovers,
             lease: quiet * 4 / 5,

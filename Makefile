@@ -1,14 +1,24 @@
 # Quorate's tasks for people. `make help` lists them; the logic is in scripts/ and xtask.
 #
-# Every cargo call builds the whole workspace with one profile, so that the dependencies, RocksDB
-# above all, are compiled once and shared by all of them.
+# Every cargo call builds with the features of the whole workspace, so that each dependency is compiled once for a
+# profile.
 
 TARGET  := $(or $(CARGO_TARGET_DIR),target)
-QUORATE := $(TARGET)/release/quorate
+# The build that the demo and the tests run: dev compiles fast, release runs fast. Packages and benchmarks always use
+# release.
+PROFILE ?= dev
+ifeq ($(PROFILE),dev)
+BIN     := $(TARGET)/debug
+BUILD   := cargo build --workspace
+else ifeq ($(PROFILE),release)
+BIN     := $(TARGET)/release
+BUILD   := scripts/release.sh
+else
+$(error PROFILE is dev or release, not "$(PROFILE)")
+endif
+QUORATE := $(BIN)/quorate
+XTASK   := $(BIN)/xtask
 LAB     := $(TARGET)/release/quorate-lab
-XTASK   := $(TARGET)/release/xtask
-# Follows a build, so that .ci/run in another checkout compiles only what differs.
-NOTE_SOURCES := scripts/source-times.py save $(TARGET)
 
 # The commit that `quorate version` shows. Builds without git must set it.
 BUILD_COMMIT := $(or $(BUILD_COMMIT),$(shell git describe --always --dirty --exclude '*' 2>/dev/null))
@@ -27,7 +37,7 @@ DURATION ?= 10m
 FIGURES ?= $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/quorate/cost.json
 
 .DEFAULT_GOAL := help
-.PHONY: help setup build quorate lab demo demo-selftest up soak sim dist dist-test test test-store cluster-test alerts-test browser-test test-faults faults-setup jepsen jepsen-smoke jepsen-selftest jepsen-compare jepsen-calm jepsen-setup etcd-diff etcd-selftest etcd-replay etcdctl-test etcd-clients-test kubernetes-test milvus-test check-wire descriptors bench-api bench-capacity bench-compaction bench-cost bench-etcd bench-milvus bench-scale bench-store fmt lint clean-data datacoord-replay
+.PHONY: help setup build quorate replica lab program programs demo demo-selftest up soak sim dist dist-test test test-slow test-ci test-all lint-replica docs test-store cluster-test alerts-test browser-test test-faults faults-setup jepsen jepsen-smoke jepsen-selftest jepsen-compare jepsen-calm jepsen-setup etcd-diff etcd-selftest etcd-replay etcdctl-test etcd-clients-test kubernetes-test milvus-test check-wire descriptors bench-api bench-capacity bench-compaction bench-cost bench-etcd bench-milvus bench-scale bench-store fmt lint clean-data datacoord-replay
 
 help: ## list the targets
 	@echo "make TARGET, where TARGET is one of"
@@ -36,69 +46,98 @@ help: ## list the targets
 setup: ## check for everything that a build needs, and install what is missing
 	@scripts/setup.sh
 
-build: setup ## compile everything
-	cargo build --release --workspace
-	@$(NOTE_SOURCES)
+build: setup ## compile everything, optimized, into target/release
+	scripts/release.sh
 
-# Builds only the product, with the features of the whole workspace, so that nothing is compiled twice.
-quorate: setup ## compile the binary
-	cargo build --release --workspace --bin quorate
-	@$(NOTE_SOURCES)
+quorate: setup ## compile only target/release/quorate, optimized
+	scripts/release.sh --bin quorate
+
+replica: setup ## the same without the reference data node, ingest, search and demo
+	scripts/release.sh --replica-only
 
 # The same with soak and benchmarks, which have their own binary.
 lab: setup
-	cargo build --release --workspace --bin quorate --bin quorate-lab
-	@$(NOTE_SOURCES)
+	scripts/release.sh --bin quorate --bin quorate-lab
 
-demo: quorate ## follow rows through their whole life while the leader and a data node are killed
+# quorate, built with PROFILE. Unless an optimized one is there, target/release/quorate links to it: the manual puts
+# that directory on the PATH.
+program: setup
+	$(BUILD) --bin quorate
+	@mkdir -p "$(TARGET)/release"
+	@test -e "$(TARGET)/release/quorate" || ln -sf ../debug/quorate "$(TARGET)/release/quorate"
+
+# All programs, built with PROFILE.
+programs: setup
+	$(BUILD)
+
+demo: program ## follow rows through their whole life while the leader and a data node are killed
 	@$(QUORATE) demo
 
 dist: lab ## make a Debian package and a tar file, in dist/
-	@scripts/dist.sh $(QUORATE) dist
+	@scripts/dist.sh $(TARGET)/release/quorate dist
 
 dist-test: dist ## install the package on a bare Debian in a folder, and run the demo there; as root
 	@scripts/dist-test.sh dist
 
-demo-selftest: quorate ## prove that the demo notices wrong rows, lost objects and orphans
+demo-selftest: program ## prove that the demo notices wrong rows, lost objects and orphans
 	@$(QUORATE) demo --selftest
 
-up: quorate ## run three replicas and two data nodes here, until Ctrl-C
+up: program ## run three replicas and two data nodes here, until Ctrl-C
 	@$(QUORATE) dev --restart --data-dir $(DATA)
 
 # With S3=1 it also needs the S3 server of the tests.
-soak: $(if $(S3),build,lab) ## use a cluster at random while its processes are killed: MINUTES=3 SEED=… S3=1 FILE=rows.parquet; with ODD=8, eight clients send odd requests instead
-	@$(LAB) soak --minutes $(MINUTES) $(if $(ODD),--odd $(ODD)) $(if $(SEED),--seed $(SEED)) $(if $(S3),--s3) $(if $(FILE),--file $(FILE))
+soak: programs ## use a cluster at random while its processes are killed: MINUTES=3 SEED=… S3=1 FILE=rows.parquet; with ODD=8, eight clients send odd requests instead
+	@$(BIN)/quorate-lab soak --minutes $(MINUTES) $(if $(ODD),--odd $(ODD)) $(if $(SEED),--seed $(SEED)) $(if $(S3),--s3) $(if $(FILE),--file $(FILE))
 
-sim: build ## simulate whole clusters from seeds: SEEDS=200 FROM=1; SEED=7 runs one, and prints its trace
-	@$(TARGET)/release/quorate-sim $(if $(SEED),--seed $(SEED),--seeds $(SEEDS) --from $(FROM))
+sim: programs ## simulate whole clusters from seeds: SEEDS=200 FROM=1; SEED=7 runs one, and prints its trace
+	@$(BIN)/quorate-sim $(if $(SEED),--seed $(SEED),--seeds $(SEEDS) --from $(FROM))
 
-test: build ## check formatting, lints, layers, names, links and wire tables, run all tests, build the documentation
-	@scripts/test.sh $(XTASK)
-	@$(NOTE_SOURCES)
+test: programs lint ## before every commit: formatting, lints, checks of the repository, and all tests but the slow ones
+	$(XTASK) layers
+	$(XTASK) tidy
+	scripts/check-wire.sh $(XTASK)
+	cargo test --workspace --doc
+	scripts/test.sh quick
+
+test-slow: programs ## the tests that make test leaves out: long simulations and load
+	scripts/test.sh slow
+
+# The steps of .ci/run, after make test.
+CI_STEPS := docs lint-replica cluster-test "sim SEEDS=4" "etcd-diff SEEDS=20" etcd-replay etcdctl-test datacoord-replay \
+	"soak MINUTES=2" jepsen-smoke "test-faults ROUNDS=8 ONLY=power-loss,lying-disk,failing-disk,slow-disk,full-disk,damage"
+
+test-ci: ## after make test, the rest of CI: short runs of the simulation, Jepsen, disk faults and the comparison with etcd; as root
+	@scripts/steps.sh $(CI_STEPS)
+
+test-all: ## the release gate: CI, the slow tests, and on the optimized build real Milvus, Kubernetes, Prometheus, a browser and the package; as root
+	@scripts/steps.sh test $(CI_STEPS) test-slow demo-selftest \
+		$(foreach step,etcd-clients-test alerts-test browser-test,"$(step) PROFILE=release") \
+		"milvus-test MINUTES=1 PROFILE=release" "kubernetes-test ROUNDS=1 PROFILE=release" \
+		"sim FROM=11 SEEDS=20 PROFILE=release" dist-test
 
 test-store: setup ## test only the store: openraft's suite, models, crashes, damage, its example and documentation
 	@scripts/test-store.sh
 
-cluster-test: quorate ## test what cluster/ ships: units, TLS, rolling restart, replacing a node
+cluster-test: program ## test what cluster/ ships: units, TLS, rolling restart, replacing a node
 	@scripts/cluster-test.sh $(QUORATE)
 
-alerts-test: build ## test the alerts and the dashboard in cluster/ with a real Prometheus
+alerts-test: programs ## test the alerts and the dashboard in cluster/ with a real Prometheus
 	@scripts/alerts-test.sh $(TARGET) $(QUORATE)
 
-browser-test: quorate ## use the console in a real browser while the leader is killed, and check that foreign pages change nothing; PICTURES=1 takes pictures into docs/console
+browser-test: program ## use the console in a real browser while the leader is killed, and check that foreign pages change nothing; PICTURES=1 takes pictures into docs/console
 	@PICTURES=$(PICTURES) scripts/browser-test.sh $(QUORATE) $(TARGET)
 
-test-faults: faults-setup build ## break the disks of real replicas: power loss, failing fsync, full disks, damaged files; as root: ROUNDS=8 SEED=… ONLY=power-loss
-	@scripts/test-faults.sh $(TARGET) $(if $(ROUNDS),--rounds $(ROUNDS)) $(if $(SEED),--seed $(SEED)) $(if $(ONLY),--only $(ONLY))
+test-faults: faults-setup programs ## break the disks of real replicas: power loss, failing fsync, full disks, damaged files; as root: ROUNDS=8 SEED=… ONLY=power-loss
+	@scripts/test-faults.sh $(TARGET) $(BIN) $(if $(ROUNDS),--rounds $(ROUNDS)) $(if $(SEED),--seed $(SEED)) $(if $(ONLY),--only $(ONLY))
 
 faults-setup:
 	@scripts/test-faults.sh --setup
 
-jepsen: jepsen-setup build ## break processes, disks, clocks, networks and the object store under load; as root: DURATION=10m SEED=… NEMESES=kill,rolling OTHER=…/earlier/quorate
-	@scripts/jepsen.sh $(TARGET) --duration $(DURATION) $(if $(SEED),--seed $(SEED)) $(if $(NEMESES),--nemeses $(NEMESES)) $(if $(OTHER),--other $(OTHER))
+jepsen: jepsen-setup programs ## break processes, disks, clocks, networks and the object store under load; as root: DURATION=10m SEED=… NEMESES=kill,rolling OTHER=…/earlier/quorate
+	@scripts/jepsen.sh $(TARGET) $(BIN) --duration $(DURATION) $(if $(SEED),--seed $(SEED)) $(if $(NEMESES),--nemeses $(NEMESES)) $(if $(OTHER),--other $(OTHER))
 
-jepsen-smoke: jepsen-setup build ## the same with every fault once, in less than three minutes
-	@scripts/jepsen.sh $(TARGET) --duration 0 --together $(if $(SEED),--seed $(SEED)) $(if $(NEMESES),--nemeses $(NEMESES))
+jepsen-smoke: jepsen-setup programs ## the same with every fault once, in less than three minutes
+	@scripts/jepsen.sh $(TARGET) $(BIN) --duration 0 --together $(if $(SEED),--seed $(SEED)) $(if $(NEMESES),--nemeses $(NEMESES))
 
 jepsen-compare: jepsen-setup faults-setup build ## make the same faults in Quorate and in etcd, in turns, and compare the gaps without writes; as root: ROUNDS=10 ONLY=kill,pause GAPS=1
 	@scripts/jepsen-compare.sh $(TARGET) $(if $(ROUNDS),--rounds $(ROUNDS)) $(if $(SEED),--seed $(SEED)) $(if $(ONLY),--only $(ONLY)) $(if $(GAPS),--gaps)
@@ -110,39 +149,39 @@ jepsen-setup:
 	@scripts/jepsen.sh --setup
 
 jepsen-selftest: setup ## plant bugs in the coordinator, one at a time; the simulation must find each
-	cargo build --release --workspace --features quorate-tests/planted-bugs --bin quorate-selftest
-	@$(TARGET)/release/quorate-selftest $(BUGS)
+	$(BUILD) --features quorate-tests/planted-bugs --bin quorate-selftest
+	@$(BIN)/quorate-selftest $(BUGS)
 
-etcd-diff: build ## send the same random requests to etcd and to three replicas, and compare every answer: SEEDS=200 FROM=1
-	@etcd=$$(scripts/etcd.sh $(TARGET)) && $(TARGET)/release/quorate-jepsen etcd-diff --etcd "$$etcd" --seeds $(SEEDS) --from $(FROM)
+etcd-diff: programs ## send the same random requests to etcd and to three replicas, and compare every answer: SEEDS=200 FROM=1
+	@etcd=$$(scripts/etcd.sh $(TARGET)) && $(BIN)/quorate-jepsen etcd-diff --etcd "$$etcd" --seeds $(SEEDS) --from $(FROM)
 
 etcd-selftest: setup ## plant a bug in the answers to etcd's clients; etcd-diff must find it
-	cargo build --release --workspace --features quorate-tests/planted-bugs --bin quorate --bin quorate-jepsen
-	@etcd=$$(scripts/etcd.sh $(TARGET)) && $(TARGET)/release/quorate-jepsen etcd-diff --etcd "$$etcd" --seeds $(SEEDS) --bug etcd-version-restarts
+	$(BUILD) --features quorate-tests/planted-bugs --bin quorate --bin quorate-jepsen
+	@etcd=$$(scripts/etcd.sh $(TARGET)) && $(BIN)/quorate-jepsen etcd-diff --etcd "$$etcd" --seeds $(SEEDS) --bug etcd-version-restarts
 
-etcd-replay: build ## send the recorded calls of a Milvus to new replicas, and compare every answer and event
+etcd-replay: programs ## send the recorded calls of a Milvus to new replicas, and compare every answer and event
 	@scripts/etcd-replay.sh $(QUORATE) $(XTASK)
 
-datacoord-replay: build ## send the recorded calls to a Milvus's DataCoord to new replicas in its place, and compare every answer
+datacoord-replay: programs ## send the recorded calls to a Milvus's DataCoord to new replicas in its place, and compare every answer
 	@scripts/datacoord-replay.sh $(QUORATE) $(XTASK)
 
-etcdctl-test: quorate ## use three replicas and three members of etcd with etcdctl, and compare the output
+etcdctl-test: program ## use three replicas and three members of etcd with etcdctl, and compare the output
 	@scripts/etcdctl-test.sh $(TARGET) $(QUORATE)
 
-etcd-clients-test: quorate ## use three replicas through clients of etcd that call themselves something else than a host: ONLY=grpc,coredns
+etcd-clients-test: program ## use three replicas through clients of etcd that call themselves something else than a host: ONLY=grpc,coredns
 	@scripts/etcd-clients-test.sh $(TARGET) $(QUORATE) $(if $(ONLY),--only $(ONLY))
 
-kubernetes-test: quorate ## run a Kubernetes without machines on three replicas, and one on etcd, and break the members of both ROUNDS=5 times; ONLY=steps,kubeadm RELEASE=1.34.3
+kubernetes-test: program ## run a Kubernetes without machines on three replicas, and one on etcd, and break the members of both ROUNDS=5 times; ONLY=steps,kubeadm RELEASE=1.34.3
 	@scripts/kubernetes-test.sh $(TARGET) $(QUORATE) $(if $(ROUNDS),--rounds $(ROUNDS)) $(if $(ONLY),--only $(ONLY))
 
-milvus-test: quorate ## run an unmodified Milvus on three replicas, which are then also its DataCoord, and break their leader for MINUTES=5 in each part; 0 means no faults; ONLY=cluster,cluster-faults
+milvus-test: program ## run an unmodified Milvus on three replicas, which are then also its DataCoord, and break their leader for MINUTES=5 in each part; 0 means no faults; ONLY=cluster,cluster-faults
 	@scripts/milvus-test.sh $(TARGET) $(QUORATE) --minutes $(MINUTES) $(if $(ONLY),--only $(ONLY))
 milvus-test: MINUTES = 5
 
-check-wire: build ## compare the proto files with Milvus's releases
+check-wire: programs ## compare the proto files with Milvus's releases
 	@scripts/check-wire.sh $(XTASK)
 
-descriptors: build ## write the protocol's descriptor set to OUT=file
+descriptors: programs ## write the protocol's descriptor set to OUT=file
 	@test -n "$(OUT)" || { echo "error: say where to: make descriptors OUT=file" >&2; exit 2; }
 	@$(XTASK) descriptors "$(OUT)"
 
@@ -173,8 +212,18 @@ bench-store: lab ## measure a replica's log against this disk's own syncs
 fmt: ## format the code
 	cargo fmt --all
 
-lint: setup ## run clippy, with every warning as an error
-	cargo clippy --release --workspace --all-targets -- -D warnings
+lint: setup ## check formatting, and run clippy and the linters of scripts with every warning as an error
+	cargo fmt --all --check
+	@! make -n help 2>&1 | grep "overriding recipe"
+	scripts/lint-scripts.sh
+	cargo clippy --workspace --all-targets -- -D warnings
+
+# quorate-lab would enable the feature again.
+lint-replica: setup ## run clippy on the replica-only build
+	cargo clippy --workspace --exclude quorate-lab --no-default-features -- -D warnings
+
+docs: setup ## build the API documentation, with every warning as an error
+	RUSTDOCFLAGS="-D warnings" cargo doc --workspace --no-deps
 
 clean-data: ## delete the cluster of `make up`
 	rm -rf "$(DATA)"

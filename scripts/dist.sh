@@ -15,6 +15,10 @@ need dpkg-dev command -v dpkg-shlibdeps
 need python3 command -v python3
 install_missing dist
 
+if objdump --private-headers "$binary" | grep -q 'NEEDED.*rocksdb'; then
+    fail "$binary loads RocksDB from this machine; make dist builds one that links it statically"
+fi
+
 version=$("$binary" --version | cut -d' ' -f2)
 architecture=$(dpkg --print-architecture)
 name=quorate-$version-$architecture

@@ -1,5 +1,5 @@
 #!/bin/sh
-# Breaks hosts, networks, disks and processes of a cluster under load: jepsen.sh TARGET [OPTION]... with the options of
+# Breaks hosts, networks, disks and processes of a cluster under load: jepsen.sh TARGET BIN [OPTION]... with the options of
 # quorate-jepsen run. With only --setup, it checks whether it can run here, and installs missing packages.
 set -eu
 cd "$(dirname "$0")/.."
@@ -16,6 +16,7 @@ install_missing jepsen
 [ "$1" != --setup ] || exit 0
 
 target=$1
-shift
+bin=$2
+shift 2
 jepsen/faults/build.sh "$target/faults"
-exec "$target/release/quorate-jepsen" run --kit jepsen/faults --built "$target/faults" --out "$target/jepsen" "$@"
+exec "$bin/quorate-jepsen" run --kit jepsen/faults --built "$target/faults" --out "$target/jepsen" "$@"

@@ -1,75 +1,107 @@
 #!/bin/sh
-# Compiles RocksDB once for all checkouts, and tells cargo to link it.
+# Chooses the RocksDB library that cargo links, and names it in .cargo/rocksdb.toml. ROCKSDB says which:
 #
-# Each of RocksDB's 343 files reads the same headers again, which is most of the work. Here sixteen files are compiled
-# as one, from the same sources and with the same flags as in the crate librocksdb-sys. Without this step, cargo
-# compiles RocksDB itself, file by file.
+#   source      compile it (rocksdb-source.sh)
+#   conda       fetch it from conda-forge with micromamba
+#   DIRECTORY   the shared library in DIRECTORY or DIRECTORY/lib
+#   not set     the previous choice; the first time a library that is installed, else conda, else source
 #
-# The library is kept in ~/.cache/quorate/rocksdb. .cargo/rocksdb.toml points to it, and .cargo/config.toml includes
-# that file if it exists. When there is nothing to do, this takes a hundredth of a second.
+# A prebuilt library must have the version of the crate librocksdb-sys, whose headers the bindings are generated from.
 set -eu
+caller=$PWD
 cd "$(dirname "$0")/.."
 # shellcheck source=scripts/packages.sh
 . scripts/packages.sh
 config=.cargo/rocksdb.toml
-compiler=${CXX:-c++}
+cache=${XDG_CACHE_HOME:-$HOME/.cache}/quorate/rocksdb
+version=$(sed -n '/^name = "librocksdb-sys"$/{n;s/^version = ".*+\(.*\)"$/\1/p;q;}' Cargo.lock)
+name=librocksdb.so.$version
 
-# The flags below are for x86-64 Linux. Elsewhere the crate compiles RocksDB itself.
+# Elsewhere the crate compiles RocksDB itself, unless ROCKSDB_LIB_DIR is set.
 if [ "$(uname -sm)" != "Linux x86_64" ]; then
+    [ "${ROCKSDB:-source}" = source ] || fail "ROCKSDB=$ROCKSDB works on x86-64 Linux only; set ROCKSDB_LIB_DIR instead"
     rm -f "$config"
     exit 0
 fi
 
-flags="-std=c++20 -O2 -fPIC -ffunction-sections -fdata-sections -fno-omit-frame-pointer
-    -march=x86-64-v2 -w -include cstdint -DNDEBUG -DLZ4=1 -DHAVE_ALIGNED_NEW
-    -DHAVE_UINT128_EXTENSION -DOS_LINUX -DROCKSDB_PLATFORM_POSIX -DROCKSDB_LIB_IO_POSIX
-    -DROCKSDB_SCHED_GETCPU_PRESENT -DROCKSDB_AUXV_GETAUXVAL_PRESENT -DROCKSDB_FALLOCATE_PRESENT
-    -DROCKSDB_RANGESYNC_PRESENT"
-
-# package NAME: prints a dependency's name and version, as the folder of its sources is named.
-package() {
-    sed -n "/^name = \"$1\"\$/{n;s/^version = \"\(.*\)\"\$/$1-\1/p;q;}" Cargo.lock
-}
-rocksdb=$(package librocksdb-sys)
-lz4=$(package lz4-sys)
-
-# Each combination of versions, compiler and flags has its own library.
-key=$({ echo "$rocksdb"; echo "$lz4"; "$compiler" --version; echo "$flags"; } | sha256sum | cut -c 1-16)
-library=${XDG_CACHE_HOME:-$HOME/.cache}/quorate/rocksdb/$key
-
-# sources METADATA PACKAGE: prints the folder with the sources of a dependency.
-sources() {
-    manifest=$(printf '%s' "$1" | python3 -c '
-import json, sys
-for package in json.load(sys.stdin)["packages"]:
-    if "{name}-{version}".format(**package) == sys.argv[1]: print(package["manifest_path"])' "$2")
-    dirname "$manifest"
+# usable FILE: whether a shared library loads here and has LZ4, with which data directories are compressed.
+usable() {
+    [ -f "$1" ] && ldd "$1" 2>&1 | awk '/not found/ { bad = 1 } /liblz4/ { lz4 = 1 } END { exit bad || !lz4 }'
 }
 
-compile() {
-    printf 'setup: compiling RocksDB (some minutes, once)\n'
-    metadata=$(cargo metadata --format-version 1 --locked) || fail "cargo could not fetch the dependencies"
-    rocksdb=$(sources "$metadata" "$rocksdb")
-    lz4=$(sources "$metadata" "$lz4")
-    # Left by a run that was killed.
-    rm -rf "$library"/build.*
-    build=$(mktemp -d "$library/build.XXXXXX")
-    trap 'rm -rf "$build"' EXIT
-    { grep -v '^util/build_version.cc$' "$rocksdb/rocksdb_lib_sources.txt" | sed "s|^|rocksdb/|"
-        echo build_version.cc; } |
-        awk -v build="$build" '{ printf "#include \"%s\"\n", $0 >sprintf("%s/%02d.cc", build, (NR - 1) / 16) }'
-    # Each compiler needs up to a gigabyte of memory.
-    jobs=$(awk -v most="$(nproc)" '/^MemAvailable/ { n = int($2 / 1000000); print n < 1 ? 1 : n < most ? n : most }' /proc/meminfo)
-    # shellcheck disable=SC2086
-    (cd "$build" && printf '%s\n' *.cc | xargs -P "${jobs:-1}" -I {} "$compiler" $flags \
-        -I"$rocksdb/rocksdb/include" -I"$rocksdb/rocksdb" -I"$rocksdb" -I"$lz4/liblz4/lib" -c {} -o {}.o) ||
-        fail "RocksDB could not be compiled; see the errors above"
-    ar crs "$build/librocksdb.a" "$build"/*.o
-    # The rename shows that it is complete.
-    mv "$build/librocksdb.a" "$library/librocksdb.a"
+# found DIRECTORY...: prints the path of the first usable library in these directories.
+found() {
+    for directory; do
+        for file in "$directory/$name" "$directory/lib/$name"; do
+            if usable "$file"; then
+                realpath "$file"
+                return
+            fi
+        done
+    done
+    return 1
 }
 
-once "$library/librocksdb.a" compile
+fetch() {
+    command -v micromamba >/dev/null || return 1
+    printf 'setup: fetching RocksDB %s from conda-forge (once); ROCKSDB=source compiles it instead\n' "$version"
+    rm -rf "$prefix/env"
+    MAMBA_ROOT_PREFIX=$prefix/packages CONDA_PKGS_DIRS=$prefix/packages \
+        micromamba create -q -y -p "$prefix/env" --override-channels -c conda-forge "rocksdb=$version=*default" ||
+        return 1
+    rm -rf "$prefix/packages"
+    touch "$prefix/complete"
+}
 
-written=$(printf '[env]\nROCKSDB_LIB_DIR = "%s"\nROCKSDB_STATIC = "1"\n' "$library")
+# Prints the path of conda-forge's library.
+from_conda() {
+    prefix=$cache/conda-$version
+    once "$prefix/complete" fetch >&2 && found "$prefix/env"
+}
+
+# The linker gets a stub with the same functions, whose name is the library's absolute path. So binaries and tests find
+# the library without LD_LIBRARY_PATH, and no other library is loaded from its directory.
+write_stub() {
+    nm --dynamic --defined-only "$shared" | awk '$3 ~ /^rocksdb_/ { print "void " $3 "(void) {}" }' |
+        cc -x c -shared -nostdlib -Wl,-soname,"$shared" -o "$library/new.so" -
+    mv "$library/new.so" "$library/librocksdb.so"
+}
+
+# Prints the previous choice, if it is still there.
+previous() {
+    choice=$(sed -n 's/^# chosen: //p' "$config" 2>/dev/null) || return 1
+    case $choice in
+    source) ;;
+    */"$name") [ -f "$choice" ] || return 1 ;;
+    *) return 1 ;;
+    esac
+    printf '%s\n' "$choice"
+}
+
+case ${ROCKSDB:-} in
+"")
+    shared=$(previous || found ${CONDA_PREFIX:+"$CONDA_PREFIX"} /usr/local /usr/lib/x86_64-linux-gnu /usr/lib64 /usr ||
+        from_conda || echo source)
+    ;;
+source) shared=source ;;
+conda)
+    shared=$(from_conda) ||
+        fail "could not fetch RocksDB $version from conda-forge; install micromamba, or use ROCKSDB=source"
+    ;;
+*)
+    shared=$(cd "$caller" && found "$ROCKSDB") ||
+        fail "ROCKSDB=$ROCKSDB: it has no $name that loads here and uses LZ4; name a directory that does, or conda, or source"
+    ;;
+esac
+
+if [ "$shared" = source ]; then
+    library=$(scripts/rocksdb-source.sh)
+    static='ROCKSDB_STATIC = "1"'
+else
+    library=$cache/stub-$(printf '%s' "$shared" | sha256sum | cut -c 1-16)
+    once "$library/librocksdb.so" write_stub
+    static=
+fi
+
+written=$(printf '# chosen: %s\n[env]\nROCKSDB_LIB_DIR = "%s"\n%s' "$shared" "$library" "$static")
 [ "$(cat "$config" 2>/dev/null)" = "$written" ] || printf '%s\n' "$written" >"$config"

@@ -1,5 +1,5 @@
 #!/bin/sh
-# Breaks the disks of real clusters: test-faults.sh TARGET [OPTION]... with the options of quorate-jepsen faults. With
+# Breaks the disks of real clusters: test-faults.sh TARGET BIN [OPTION]... with the options of quorate-jepsen faults. With
 # only --setup, it checks whether it can run here, and installs missing packages.
 set -eu
 cd "$(dirname "$0")/.."
@@ -11,6 +11,7 @@ install_missing test-faults
 [ "$1" != --setup ] || exit 0
 
 target=$1
-shift
+bin=$2
+shift 2
 jepsen/faults/build.sh "$target/faults"
-exec "$target/release/quorate-jepsen" faults --kit jepsen/faults --built "$target/faults" "$@"
+exec "$bin/quorate-jepsen" faults --kit jepsen/faults --built "$target/faults" "$@"

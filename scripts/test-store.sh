@@ -7,8 +7,8 @@ cd "$(dirname "$0")/.."
 step() { printf '\n== %s\n' "$*"; }
 
 step "tests"
-cargo nextest run --release -p quorate-raft-store --no-fail-fast
+cargo nextest run -p quorate-raft-store --no-fail-fast
 step "the example in its README"
-cargo test --release -p quorate-raft-store --doc
+cargo test -p quorate-raft-store --doc
 step "documentation"
-RUSTDOCFLAGS="-D warnings" cargo doc --release -p quorate-raft-store --no-deps
+RUSTDOCFLAGS="-D warnings" cargo doc -p quorate-raft-store --no-deps

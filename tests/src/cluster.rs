@@ -216,7 +216,7 @@ impl Drop for Cluster {
 fn for_tests(options: Options) -> Options {
     assert!(
         options.binary.exists(),
-        "{} is not there; `make test` builds it first, or run `cargo build --release -p quorate`",
+        "{} is not there; `make test` builds it first, or run `make programs`",
         options.binary.display()
     );
     Options {

@@ -171,10 +171,7 @@ impl Report {
 
     /// How to run the seed again.
     pub fn repeat(&self) -> String {
-        format!(
-            "cargo run --release -p quorate-tests --bin quorate-sim -- --seed {}",
-            self.seed
-        )
+        format!("make sim SEED={}", self.seed)
     }
 }
 

@@ -4,6 +4,7 @@
 
 use std::cell::RefCell;
 use std::panic::{self, PanicHookInfo};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::sync::{Arc, Once};
 use std::time::Duration;
@@ -13,6 +14,8 @@ use tokio::sync::Notify;
 
 /// Real time after which a run counts as stuck: some task spins while simulated time stands still.
 const REAL_TIME_MAX: Duration = Duration::from_secs(120);
+/// How often a run gets that time again while its simulated time advances. An unoptimized build needs this.
+const EXTENSIONS_MAX: u32 = 4;
 
 type Tell = Box<dyn Fn(String)>;
 
@@ -51,6 +54,8 @@ where
     Fut: Future<Output = T>,
 {
     let (done, ended) = channel();
+    let has_advanced = Arc::new(AtomicBool::new(false));
+    let advances = Arc::clone(&has_advanced);
     let thread = std::thread::Builder::new().name(format!("seed-{seed}"));
     let started = thread.spawn(move || {
         let (panicked, stop) = (done.clone(), Arc::new(Notify::new()));
@@ -64,6 +69,8 @@ where
         let runtime = Builder::new_current_thread()
             .enable_time()
             .start_paused(true)
+            // Simulated time advances when every task waits.
+            .on_thread_park(move || advances.store(true, Ordering::Relaxed))
             .rng_seed(RngSeed::from_bytes(&seed.to_be_bytes()))
             .build()
             .expect("a runtime without I/O needs nothing from the system");
@@ -75,10 +82,22 @@ where
             }
         });
     });
-    match (started, ended.recv_timeout(REAL_TIME_MAX)) {
+    let mut extensions = 0;
+    let result = loop {
+        match ended.recv_timeout(REAL_TIME_MAX) {
+            Err(RecvTimeoutError::Timeout)
+                if extensions < EXTENSIONS_MAX && has_advanced.swap(false, Ordering::Relaxed) =>
+            {
+                extensions += 1
+            }
+            result => break result,
+        }
+    };
+    let waited = REAL_TIME_MAX * (extensions + 1);
+    match (started, result) {
         (_, Ok(result)) => result,
         (Err(error), _) => Err(format!("no thread can be had: {error}")),
-        (_, Err(RecvTimeoutError::Timeout)) => Err(format!("stuck: not done in {REAL_TIME_MAX:?}")),
+        (_, Err(RecvTimeoutError::Timeout)) => Err(format!("stuck: not done in {waited:?}")),
         (_, Err(RecvTimeoutError::Disconnected)) => Err("the run ended without a word".to_owned()),
     }
 }

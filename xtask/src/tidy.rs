@@ -2,6 +2,7 @@
 //! names them, and that the documentation describes today's product.
 
 mod diary;
+mod figures;
 mod links;
 mod markdown;
 mod names;
@@ -47,6 +48,7 @@ impl fmt::Display for Finding {
 pub(crate) fn findings(tree: &Tree) -> Vec<Finding> {
     let mut findings = Vec::new();
     module_layout(tree, &mut findings);
+    figures::check(tree, &mut findings);
     links::check(tree, &mut findings);
     names::check(tree, &mut findings);
     prints::check(tree, &mut findings);

@@ -24,6 +24,11 @@ impl<'a> Line<'a> {
         !self.is_block && self.raw.starts_with('|')
     }
 
+    fn heading(&self) -> Option<&'a str> {
+        let heading = self.raw.trim_start_matches('#');
+        (!self.is_block && heading.len() < self.raw.len()).then(|| heading.trim())
+    }
+
     /// The number of the rule in this row: `7.13`.
     pub(super) fn rule(&self) -> Option<&'a str> {
         let first = self.raw.split('|').nth(1)?.trim();
@@ -95,11 +100,7 @@ impl<'a> Document<'a> {
     }
 
     fn headings(&self) -> impl Iterator<Item = &str> {
-        let lines = self.lines.iter().filter(|line| !line.is_block);
-        lines.filter_map(|line| {
-            let heading = line.raw.trim_start_matches('#');
-            (heading.len() < line.raw.len()).then(|| heading.trim())
-        })
+        self.lines.iter().filter_map(Line::heading)
     }
 
     /// What a link can name after `#`, made from the headings as GitHub does.
@@ -115,6 +116,22 @@ impl<'a> Document<'a> {
             }
         });
         anchors.collect()
+    }
+
+    /// The text between each heading and the next one, without its code, by the heading's anchor.
+    pub(super) fn sections(&self) -> BTreeMap<String, String> {
+        let mut sections: BTreeMap<String, String> = BTreeMap::new();
+        let mut current = String::new();
+        for line in &self.lines {
+            match line.heading() {
+                Some(heading) => current = anchor(heading),
+                None => {
+                    let text = sections.entry(current.clone()).or_default();
+                    text.extend([line.prose.as_str(), "\n"]);
+                }
+            }
+        }
+        sections
     }
 
     /// The numbers that headings and rows of tables begin with: `7` of `## 7. Compaction`, `7.1` of `| 7.1 |`.

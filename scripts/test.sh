@@ -17,5 +17,9 @@ slow) filter=$slow ;;
 *) fail "usage: test.sh quick|slow" ;;
 esac
 
+# Tests sync files. Without this they would wait for the gigabytes that the compiler has just written.
+cargo nextest run --workspace --no-run
+sync --file-system "${CARGO_TARGET_DIR:-target}"
+
 # Tests of clusters mostly wait, so one more than there are cores keeps them busy.
 exec cargo nextest run --workspace --test-threads "${NEXTEST_TEST_THREADS:-$(($(nproc) + 1))}" --filterset "$filter"

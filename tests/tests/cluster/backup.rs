@@ -164,7 +164,10 @@ async fn a_followers_snapshot_under_writes_becomes_a_cluster_of_its_own() {
     cluster.is_equal_everywhere().await;
     let check = cluster.json(&["check", "--full"]).await;
     for replica in check["replicas"].as_array().unwrap() {
-        assert_eq!(kept_tables(replica), kept_tables(&status));
+        // A cluster that starts more than a few seconds after its snapshot records the gap as a jump of time.
+        let mut kept = kept_tables(replica);
+        kept.retain(|table| table["name"] != "agreed time");
+        assert_eq!(kept, kept_tables(&status));
     }
     assert_ne!(id_of(&cluster).await, status["cluster_id"]);
 

@@ -3,7 +3,7 @@
 /// An address as it may be shown: what may be a login in it is left out.
 ///
 /// ```
-/// # use quorate_binlog::open::without_login;
+/// # use quorate_objects::open::without_login;
 /// assert_eq!(without_login("s3://KEY:SEC/RET@bucket/x"), "s3://…@bucket/x");
 /// assert_eq!(without_login("http://127.0.0.1:9000"), "http://127.0.0.1:9000");
 /// ```

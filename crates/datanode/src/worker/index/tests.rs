@@ -24,7 +24,7 @@ impl Fixture {
     async fn new(queued: usize) -> Fixture {
         let folder = tempfile::tempdir().unwrap();
         let url = folder.path().display().to_string();
-        let store = BinlogStore::open(&url, Duration::from_millis(200)).unwrap();
+        let store = BinlogStore::open(&url, Duration::from_secs(5)).unwrap();
         let (tasks, stop) = (TaskTracker::new(), CancellationToken::new());
         let jobs = IndexJobs::new(store.clone(), 1, queued, tasks.clone(), stop.clone());
         let f = Fixture {

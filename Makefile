@@ -104,7 +104,7 @@ test-slow: programs ## the tests that make test leaves out: long simulations and
 
 # The steps of .ci/run, after make test.
 CI_STEPS := docs lint-replica cluster-test "sim SEEDS=4" "etcd-diff SEEDS=20" etcd-replay etcdctl-test datacoord-replay \
-	"soak MINUTES=2" jepsen-smoke "test-faults ROUNDS=8 ONLY=power-loss,lying-disk,failing-disk,slow-disk,full-disk,damage"
+	"soak MINUTES=3" jepsen-smoke "test-faults ROUNDS=8 ONLY=power-loss,lying-disk,failing-disk,slow-disk,full-disk,damage"
 
 test-ci: ## after make test, the rest of CI: short runs of the simulation, Jepsen, disk faults and the comparison with etcd; as root
 	@scripts/steps.sh $(CI_STEPS)
@@ -113,7 +113,7 @@ test-all: ## the release gate: CI, the slow tests, and on the optimized build re
 	@scripts/steps.sh test $(CI_STEPS) test-slow demo-selftest \
 		$(foreach step,etcd-clients-test alerts-test browser-test,"$(step) PROFILE=release") \
 		"milvus-test MINUTES=1 PROFILE=release" "kubernetes-test ROUNDS=1 PROFILE=release" \
-		"sim FROM=11 SEEDS=20 PROFILE=release" dist-test
+		"sim FROM=11 SEEDS=40 PROFILE=release" dist-test
 
 test-store: setup ## test only the store: openraft's suite, models, crashes, damage, its example and documentation
 	@scripts/test-store.sh

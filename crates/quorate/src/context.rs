@@ -5,8 +5,8 @@ use std::sync::Once;
 use std::time::Duration;
 
 use quorate_rpc::{
-    BearerToken, ChannelOptions, Client, ClientOptions, ClientTls, ServerTls, StaleReads,
-    Staleness, TlsFiles, channel,
+    BearerToken, ChannelOptions, Client, ClientOptions, ClientTls, StaleReads, Staleness, TlsFiles,
+    channel,
 };
 
 use crate::answer::OutputFormat;
@@ -197,8 +197,9 @@ impl Context {
     }
 
     /// TLS of a data node's own port, by the certificate it shows to replicas.
-    pub(crate) fn node_tls(&self) -> Result<ServerTls, CliError> {
-        ServerTls::for_nodes(&self.tls).map_err(|error| {
+    #[cfg(feature = "reference")]
+    pub(crate) fn node_tls(&self) -> Result<quorate_rpc::ServerTls, CliError> {
+        quorate_rpc::ServerTls::for_nodes(&self.tls).map_err(|error| {
             CliError::failed(error)
                 .context("--listen-tls (QUORATE_DATANODE_TLS) needs the data node's certificate")
                 .hint("give --tls-ca, --tls-cert and --tls-key, or the variables of their names")

@@ -38,7 +38,7 @@ fn settings() -> BufferSettings {
     BufferSettings::new(BUFFER_BYTES, YIELD_BYTES)
 }
 
-/// The codec of all generated clients and servers. Only streams use it as it is; see [`unary`].
+/// The codec of all generated clients and servers. Only streams use it as it is; see `unary.rs`.
 #[derive(Debug)]
 pub struct MessageCodec<T, U>(PhantomData<(T, U)>);
 

@@ -15,7 +15,8 @@ need dpkg-dev command -v dpkg-shlibdeps
 need python3 command -v python3
 install_missing dist
 
-if objdump --private-headers "$binary" | grep -q 'NEEDED.*rocksdb'; then
+headers=$(objdump --private-headers "$binary")
+if grep -q 'NEEDED.*rocksdb' <<<"$headers"; then
     fail "$binary loads RocksDB from this machine; make dist builds one that links it statically"
 fi
 

@@ -65,7 +65,7 @@ declare! {
 }
 
 impl EtcdServer {
-    /// Publishes the metrics of this replica, whoever leads.
+    /// Publishes the metrics that every replica has, leader or follower.
     pub fn record_replica_metrics(&self) {
         let watches = self.node.consensus().store().machine().events().watches();
         WATCHES.set(watches as f64);

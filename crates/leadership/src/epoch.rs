@@ -167,7 +167,7 @@ impl Epoch {
         )
     }
 
-    /// Proposes what a client or data node reports or asks for. It is valid whoever leads.
+    /// Proposes what a client or data node reports or asks for. It is valid in any term.
     ///
     /// # Errors
     /// `Overloaded` or `Unknown` as the proposer says, and the refusal of apply.

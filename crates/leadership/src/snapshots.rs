@@ -41,7 +41,7 @@ pub fn in_time<T: Send + 'static>(
                     Ok(Err(_)) => return,
                     Err(_) => {
                         tracing::warn!(
-                            "whoever saves a snapshot takes nothing any more; giving it up"
+                            "the client stopped reading its snapshot; aborting the transfer"
                         );
                         return;
                     }

@@ -234,7 +234,7 @@ impl Command {
             Self::Compactions(command) => cmd::compactions::run(context, command).await,
             Self::Index(command) => cmd::index::run(context, command).await,
             #[cfg(feature = "reference")]
-Self::Search(args) => cmd::search::run(context, args, output).await,
+            Self::Search(args) => cmd::search::run(context, args, output).await,
             Self::Gc(command) => cmd::gc::run(context, command).await,
             Self::Clock(command) => cmd::clock::run(context, command).await,
             Self::Check(args) => cmd::check::run(context, args).await,
@@ -243,30 +243,35 @@ Self::Search(args) => cmd::search::run(context, args, output).await,
             Self::Inspect(args) => cmd::inspect::run(&args),
             Self::Annotations(command) => cmd::annotations::run(context, command).await,
             #[cfg(feature = "reference")]
-Self::Ingest(args) => cmd::ingest::run(context, args).await,
+            Self::Ingest(args) => cmd::ingest::run(context, args).await,
             #[cfg(feature = "reference")]
-Self::Verify(args) => cmd::verify::run(context, args).await,
+            Self::Verify(args) => cmd::verify::run(context, args).await,
             #[cfg(feature = "reference")]
-Self::Delete(args) => cmd::delete::run(context, args).await,
+            Self::Delete(args) => cmd::delete::run(context, args).await,
             Self::Server(args) => cmd::server::run(args, &variables(), release).await,
             Self::Config(command) => cmd::config::run(context, command, &variables()).await,
             #[cfg(feature = "reference")]
-Self::Datanode(args) => cmd::datanode::run(context, args).await,
+            Self::Datanode(args) => cmd::datanode::run(context, args).await,
             #[cfg(feature = "reference")]
-Self::Dev(args) => cmd::dev::run(args, output).await,
+            Self::Dev(args) => cmd::dev::run(args, output).await,
             #[cfg(feature = "reference")]
-Self::Demo(args) => cmd::demo::run(args).await,
+            Self::Demo(args) => cmd::demo::run(args).await,
             #[cfg(not(feature = "reference"))]
-            Self::LeftOut(_) => Err(CliError::usage(
-                "this is a replica-only build, without datanode, delete, demo, dev, ingest, search and verify",
-            )
-            .hint("install the default build, or build with --features reference")),
+            Self::LeftOut(_) => Err(left_out()),
             Self::Soak(_) | Self::Bench(_) => Err(cmd::lab::take_over()),
             Self::Completions(args) => cmd::shell::completions(&args, self::command()),
             Self::Man(args) => cmd::shell::man(&args, self::command()),
             Self::Version => cmd::shell::version(release),
         }
     }
+}
+
+/// The error for a command that the replica-only build does not have.
+#[cfg(not(feature = "reference"))]
+fn left_out() -> CliError {
+    let problem = "this is a replica-only build, without datanode, delete, demo, dev, ingest, \
+                   search and verify";
+    CliError::usage(problem).hint("install the default build, or build with --features reference")
 }
 
 /// All commands and options, with the names they also answer to.

@@ -38,6 +38,28 @@ fn settings() -> BufferSettings {
     BufferSettings::new(BUFFER_BYTES, YIELD_BYTES)
 }
 
+/// The dyn-compatible part of [`Message`].
+trait Encode: Send + Sync {
+    fn length(&self) -> usize;
+    fn write(&self, buffer: &mut EncodeBuf<'_>);
+}
+
+impl<T: Message> Encode for T {
+    fn length(&self) -> usize {
+        self.encoded_len()
+    }
+
+    fn write(&self, buffer: &mut EncodeBuf<'_>) {
+        self.encode_raw(buffer);
+    }
+}
+
+fn encode(message: &dyn Encode, buffer: &mut EncodeBuf<'_>) {
+    let bytes = message.length();
+    buffer.reserve(bytes);
+    process_message(bytes, || message.write(buffer));
+}
+
 /// The codec of all generated clients and servers. Only streams use it as it is; see `unary.rs`.
 #[derive(Debug)]
 pub struct MessageCodec<T, U>(PhantomData<(T, U)>);
@@ -76,9 +98,7 @@ impl<T: Message> Encoder for MessageEncoder<T> {
     type Error = Status;
 
     fn encode(&mut self, message: T, buffer: &mut EncodeBuf<'_>) -> Result<(), Status> {
-        let bytes = message.encoded_len();
-        buffer.reserve(bytes);
-        process_message(bytes, || message.encode_raw(buffer));
+        encode(&message, buffer);
         Ok(())
     }
 

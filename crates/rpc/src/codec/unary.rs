@@ -18,23 +18,7 @@ use tonic::server::UnaryService;
 use tonic::{Request, Response, Status};
 use tonic_prost::ProstDecoder;
 
-use super::{MessageCodec, process_message, settings};
-
-/// The dyn-compatible part of [`Message`].
-trait Encode: Send + Sync {
-    fn length(&self) -> usize;
-    fn write(&self, buffer: &mut EncodeBuf<'_>);
-}
-
-impl<T: Message> Encode for T {
-    fn length(&self) -> usize {
-        self.encoded_len()
-    }
-
-    fn write(&self, buffer: &mut EncodeBuf<'_>) {
-        self.encode_raw(buffer);
-    }
-}
+use super::{Encode, MessageCodec, encode, process_message, settings};
 
 struct Outgoing(Box<dyn Encode>);
 
@@ -86,9 +70,7 @@ impl Encoder for ErasedCodec {
     type Error = Status;
 
     fn encode(&mut self, message: Outgoing, buffer: &mut EncodeBuf<'_>) -> Result<(), Status> {
-        let bytes = message.0.length();
-        buffer.reserve(bytes);
-        process_message(bytes, || message.0.write(buffer));
+        encode(&*message.0, buffer);
         Ok(())
     }
 

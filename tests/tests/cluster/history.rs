@@ -74,7 +74,9 @@ async fn a_follower_remembers_what_only_the_leader_measures() {
             calls.iter().any(|rate| *rate > 0.0)
         };
         let are_called = is_called("Meta/Put") && is_called("KV/Put");
-        (!times.is_empty() && are_called).then_some(history)
+        // This rate needs two samples from after `quorate init`.
+        let writes = values(&history, "writes_per_second", "");
+        (!times.is_empty() && !writes.is_empty() && are_called).then_some(history)
     })
     .await;
     assert_eq!(history["step_ms"], "10000");

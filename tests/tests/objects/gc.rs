@@ -226,14 +226,15 @@ async fn orphans_go_when_they_are_old_and_what_nobody_understands_stays() {
 async fn a_pause_holds_until_it_is_ended_whoever_leads() {
     let mut cluster = Cluster::start(options()).await;
     let collection = ingest(&cluster, "docs").await;
-    cluster.json(&["collections", "drop", "docs"]).await;
-    let before = files(&cluster);
     let pause = PauseGcRequest {
         seconds: 3600,
         ..PauseGcRequest::default()
     };
     let paused = ask!(cluster, AdminClient.pause_gc(pause)).unwrap();
     assert!(!paused.ticket.is_empty() && paused.until > 0);
+    // After the pause, because a drop starts a round.
+    cluster.json(&["collections", "drop", "docs"]).await;
+    let before = files(&cluster);
     let refused = ask!(cluster, AdminClient.run_gc(RunGcRequest::default()));
     let refused = refused.unwrap_err();
     assert!(refused.to_string().contains("paused"), "{refused}");

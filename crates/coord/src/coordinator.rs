@@ -20,8 +20,9 @@ use crate::alarm::{Alarm, Alarms};
 use crate::error::Result;
 use crate::leader::{self, Scope};
 use crate::loops;
+use crate::milvus::{MilvusNodes, RootCoord};
+use crate::outbound::DataNodes;
 use crate::outbound::objects::Objects;
-use crate::outbound::{DataNodes, MilvusNodes, RootCoord};
 use crate::service::limits::{BULK_INSERTS_MAX, LONG_ANSWERS_MAX, WATCHES_MAX};
 use crate::settings::Settings;
 

@@ -13,7 +13,7 @@ pub mod leader;
 mod leader_notes;
 mod loops;
 pub mod metrics;
-mod milvus;
+pub mod milvus;
 pub mod outbound;
 mod reported_logs;
 pub mod service;

@@ -7,10 +7,8 @@ mod channels;
 mod checks;
 pub(crate) mod gc;
 pub(crate) mod jobs;
-mod milvus;
 mod node_reachability;
 mod nodes;
-mod root_coord;
 mod segments;
 pub(crate) use channels::next_owner;
 pub(crate) use segments::{SWEEP as SEGMENTS_SWEEP, reason_to_seal, seal_of};
@@ -27,6 +25,7 @@ use tokio::sync::watch;
 
 use crate::coordinator::Coordinator;
 use crate::leader::Scope;
+use crate::milvus;
 
 /// Adds every loop of the DataCoord to an epoch.
 pub(crate) fn add_all(coordinator: &Arc<Coordinator>, scope: &Arc<Scope>, loops: &mut Loops) {
@@ -57,8 +56,8 @@ pub(crate) fn add_all(coordinator: &Arc<Coordinator>, scope: &Arc<Scope>, loops:
     add_settled!("index", jobs::index::run);
     add_settled!("analysis", jobs::analyze::run);
     add!("row-hashes", checks::run);
-    add!("milvus", milvus::run);
-    add!("root-coord", root_coord::run);
+    add!("milvus", milvus::session::run);
+    add!("root-coord", milvus::root_coord::follow::run);
     if let Some(interval) = coordinator.settings().snapshot.schedule {
         add!("snapshots", move |coordinator, scope| {
             snapshots::run(coordinator, scope, interval)

@@ -1,11 +1,9 @@
-//! Calls to data nodes, behind a trait so that the simulation can answer them, and to the RootCoord of a Milvus.
+//! Calls to data nodes, behind a trait so that the simulation can answer them.
 //!
 //! A call is made only after the log entry that orders it is applied. Repeating it is harmless.
 
 mod grpc;
-mod milvus;
 pub mod objects;
-mod root_coord;
 
 use std::time::Duration;
 
@@ -25,8 +23,6 @@ use quorate_rpc::proto::milvus::index::{
 };
 
 pub use grpc::GrpcDataNodes;
-pub(crate) use milvus::MilvusNodes;
-pub use root_coord::{GrpcRootCoord, RootCoord, RootCoordError};
 
 /// The endpoint of a data node: `host:port`, or `NAME@host:port` when its port has TLS and shows the certificate of
 /// that name. No address contains an `@`.

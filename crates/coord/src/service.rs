@@ -8,24 +8,21 @@ mod assign;
 mod audit;
 mod channels;
 mod cluster;
-mod collections;
+pub(crate) mod collections;
 mod compaction;
 mod dropped;
 mod events;
 mod flush;
 mod gc;
 mod handoff;
-mod import;
 mod index;
-mod info;
+pub(crate) mod info;
 mod measures;
-mod milvus_move;
 mod node_store;
 mod nodes;
 mod reasons;
-mod root_coord;
 mod running_out;
-mod save;
+pub(crate) mod save;
 mod segment_state;
 mod snapshot;
 mod statistics;
@@ -53,11 +50,11 @@ pub mod limits {
     pub use super::collections::{DIM_MAX, FIELDS_MAX, NAME_BYTES_MAX, SCHEMA_BYTES_MAX};
     pub use super::events::EVENTS_PAGE_MAX;
     pub use super::handoff::WATCHES_MAX;
-    pub use super::import::BULK_INSERTS_MAX;
     pub use super::info::SEGMENTS_MAX;
     pub use super::save::{FILES_MAX, ROW_RANGES_MAX};
     pub use super::segment_state::DROPS_MAX;
     pub use super::tokens::TOKEN_SECONDS_MAX;
+    pub use crate::milvus::import::BULK_INSERTS_MAX;
 }
 
 use quorate_meta::validation::InvalidFact;
@@ -86,7 +83,7 @@ fn segment_ids(ids: &[i64]) -> Vec<SegmentId> {
 }
 
 /// The data node that a request names as its sender.
-fn source_of(base: Option<&MsgBase>) -> Option<DataNodeId> {
+pub(crate) fn source_of(base: Option<&MsgBase>) -> Option<DataNodeId> {
     base.and_then(|base| DataNodeId::unless_zero(base.source_id))
 }
 

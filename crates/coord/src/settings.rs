@@ -1,7 +1,6 @@
 //! The coordinator's settings. The server fills them from the settings file.
 
 mod gc;
-mod milvus;
 mod snapshot;
 mod work;
 
@@ -12,8 +11,9 @@ use quorate_leadership::LeadershipSettings;
 use quorate_meta::plan;
 use quorate_objects::ObjectStoreConfig;
 
+use crate::milvus::Mode;
+
 pub use gc::GcConfig;
-pub use milvus::MilvusSettings;
 pub use snapshot::SnapshotConfig;
 pub use work::{CompactionConfig, WorkConfig};
 
@@ -28,8 +28,8 @@ pub struct Settings {
     pub snapshot: SnapshotConfig,
     /// The store behind etcd's API.
     pub etcd: EtcdSettings,
-    /// The Milvus whose DataCoord this cluster is.
-    pub milvus: MilvusSettings,
+    /// Whether this cluster is Milvus's DataCoord.
+    pub mode: Mode,
     /// Time between two comparisons of all rows with the other replicas.
     pub compare_interval: Duration,
     /// How often the leader checks that its lease still runs.

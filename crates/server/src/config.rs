@@ -18,7 +18,8 @@ mod yaml;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
-use quorate_coord::settings::{LeaderPolicy, MilvusSettings, Settings, SnapshotConfig};
+use quorate_coord::milvus::MilvusConfig;
+use quorate_coord::settings::{LeaderPolicy, Settings, SnapshotConfig};
 use quorate_etcd_server::EtcdSettings;
 use quorate_objects::ObjectStoreConfig;
 use quorate_replica::RaftConfig;
@@ -79,7 +80,7 @@ pub struct Config {
     /// The store behind etcd's API.
     pub etcd: EtcdSettings,
     /// The Milvus whose DataCoord this cluster is.
-    pub milvus: MilvusSettings,
+    pub milvus: MilvusConfig,
 }
 
 impl Default for Config {
@@ -106,7 +107,7 @@ impl Default for Config {
             object_store: ObjectStoreConfig::default(),
             snapshot: SnapshotConfig::default(),
             etcd: EtcdSettings::default(),
-            milvus: MilvusSettings::default(),
+            milvus: MilvusConfig::default(),
         }
     }
 }
@@ -177,7 +178,7 @@ impl Config {
     }
 
     fn validate_milvus(&self) -> Result<(), ConfigError> {
-        let problem = if !self.milvus.is_on() {
+        let problem = if !self.milvus.mode().is_milvus() {
             return Ok(());
         } else if self.listen_etcd.is_none() {
             "quorate.listen.etcd: the Milvus must keep its metadata in this cluster"
@@ -202,17 +203,14 @@ impl Config {
     /// The settings that the coordinator uses.
     pub fn coordinator(&self) -> Settings {
         let mut policy = self.policy.clone();
-        if self.milvus.is_on() {
-            // The data nodes of a Milvus merge and rewrite segments, and do nothing else to them.
-            policy.plan.compact.sort = false;
-            policy.plan.cluster.enabled = false;
-        }
+        let mode = self.milvus.mode();
+        mode.adapt(&mut policy.plan);
         Settings {
             policy,
             object_store: self.object_store.clone(),
             snapshot: self.snapshot.clone(),
             etcd: self.etcd.clone(),
-            milvus: self.milvus.clone(),
+            mode,
             compare_interval: self.disk.scrub_interval,
             lease_check_interval: self.raft.heartbeat,
             certificate_roles: self.access.told_to_data_nodes(),

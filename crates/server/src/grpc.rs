@@ -41,7 +41,7 @@ impl Services {
 
     /// Refuses bulk inserts unless this cluster is the DataCoord of a Milvus.
     fn check_imports(&self) -> Result<(), Status> {
-        if self.host.coordinator()?.settings().milvus.is_on() {
+        if self.host.coordinator()?.settings().mode.is_milvus() {
             return Ok(());
         }
         Err(status::to_grpc(

@@ -4,7 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use quorate_coord::outbound::{DataNodes, NodeError, RootCoord, RootCoordError};
+use quorate_coord::milvus::{RootCoord, RootCoordError};
+use quorate_coord::outbound::{DataNodes, NodeError};
 use quorate_meta::{CollectionId, Ts};
 use quorate_raft_store::MemberId;
 use quorate_rpc::proto::milvus::data;

@@ -315,7 +315,7 @@ async fn look_and_collect(
 ) -> Result<()> {
     let _single = scope.gc_scan.lock().await;
     let gc = Gc::of(coordinator, scope)?;
-    if coordinator.settings().milvus.is_on() && found_by(coordinator).await?.is_none() {
+    if coordinator.settings().mode.is_milvus() && found_by(coordinator).await?.is_none() {
         return Err(refused(&Obstacle::Milvus(
             "the files of the Milvus are no orphans, and its own DataCoord has the metadata",
         )));

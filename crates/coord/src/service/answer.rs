@@ -172,7 +172,7 @@ impl Coordinator {
     ///
     /// # Errors
     /// The first error of `look`.
-    pub(super) async fn in_slices<T>(
+    pub(crate) async fn in_slices<T>(
         &self,
         items: &[T],
         mut look: impl FnMut(&State, &[T]) -> Result<()>,

@@ -13,11 +13,11 @@ use quorate_rpc::proto::quorate::oracle::{
 use quorate_rpc::status;
 
 use super::at_most;
-use super::import::IMPORT_TIMEOUT;
 use crate::coordinator::Coordinator;
 use crate::error::{CoordError, Result};
 use crate::leader::Scope;
 use crate::metrics;
+use crate::milvus::import::IMPORT_TIMEOUT;
 
 /// Most items in one request.
 pub const ITEMS_MAX: usize = 10_000;
@@ -57,7 +57,7 @@ impl Coordinator {
         let started = tokio::time::Instant::now();
         let scope = self.scope()?;
         at_most(ITEMS_MAX, request.segment_id_requests.len(), "items")?;
-        let serves_milvus = self.settings().milvus.is_on();
+        let serves_milvus = self.settings().mode.is_milvus();
         if serves_milvus {
             let items = request.segment_id_requests.iter();
             let named = items.map(|item| (item.collection_id, item.partition_id));
@@ -185,7 +185,7 @@ impl Coordinator {
 
     /// Whether an item is for a bulk insert of the Milvus that this cluster serves.
     fn is_bulk_insert(&self, item: &SegmentIdRequest) -> bool {
-        item.is_import && self.settings().milvus.is_on()
+        item.is_import && self.settings().mode.is_milvus()
     }
 
     /// Opens a segment for the rows of one bulk insert, however many these are.

@@ -45,7 +45,7 @@ impl Coordinator {
     }
 
     /// What the log is told of channels that RootCoord announces.
-    pub(super) fn announcement(&self, request: WatchChannelsRequest) -> pb::WatchChannels {
+    pub(crate) fn announcement(&self, request: WatchChannelsRequest) -> pb::WatchChannels {
         let schema = request.schema.unwrap_or_default();
         let encoded = if schema.fields.is_empty() {
             Vec::new()
@@ -56,7 +56,7 @@ impl Coordinator {
         let row_size_bytes = wire::row_size_bytes(&schema);
         // Elsewhere, names are for the collections that are created here.
         let bytes_max = validation::NAME_BYTES_MAX;
-        let is_named = self.settings().milvus.is_on()
+        let is_named = self.settings().mode.is_milvus()
             && validation::name("collection name", &schema.name, bytes_max).is_ok();
         pb::WatchChannels {
             collection_id: request.collection_id,

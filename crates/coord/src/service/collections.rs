@@ -1,7 +1,6 @@
 //! Collections and partitions, for a Quorate without Milvus's RootCoord.
 
-mod altered;
-mod own;
+pub(crate) mod own;
 
 use std::sync::Arc;
 
@@ -55,7 +54,7 @@ impl Coordinator {
         request: CreateCollectionRequest,
     ) -> Result<CreateCollectionResponse> {
         let scope = self.scope()?;
-        if self.settings().milvus.is_on() {
+        if self.settings().mode.is_milvus() {
             return Err(CoordError::Rejected(
                 RejectReason::IllegalState,
                 "this cluster serves a Milvus (quorate.milvus.rootPath); create the collection there".into(),

@@ -60,7 +60,7 @@ impl Coordinator {
             ));
         }
         // No data node would take such a task, and it would keep its segments.
-        if (request.major_compaction || request.sort) && self.settings().milvus.is_on() {
+        if (request.major_compaction || request.sort) && self.settings().mode.is_milvus() {
             return Err(CoordError::Rejected(
                 RejectReason::IllegalState,
                 "the data nodes of a Milvus neither cluster nor sort (quorate.milvus.rootPath)"

@@ -167,7 +167,7 @@ impl Coordinator {
         request: RestoreCollectionRequest,
     ) -> Result<RestoreCollectionResponse> {
         let scope = self.scope()?;
-        if self.settings().milvus.is_on() {
+        if self.settings().mode.is_milvus() {
             return Err(CoordError::Rejected(
                 RejectReason::IllegalState,
                 "this cluster serves a Milvus (quorate.milvus.rootPath), and no Milvus can serve a collection that was \

@@ -42,7 +42,7 @@ impl Coordinator {
         let mut named = segment_ids(&request.segment_i_ds);
         named.sort_unstable();
         named.dedup();
-        let serves_milvus = self.settings().milvus.is_on();
+        let serves_milvus = self.settings().mode.is_milvus();
         if serves_milvus {
             let whole = BTreeSet::from([(request.collection_id, 0)]);
             self.ask_root_coord(&scope, whole).await?;
@@ -93,7 +93,7 @@ impl Coordinator {
             segment.collection == collection
                 && (named.is_empty() || named.binary_search(&segment.id).is_ok())
         };
-        let is_import = request.is_import && self.settings().milvus.is_on();
+        let is_import = request.is_import && self.settings().mode.is_milvus();
         let mut seals = Vec::new();
         let mut sealing = Vec::with_capacity(channels.len());
         let mut sealed = Vec::new();

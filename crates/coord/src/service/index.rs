@@ -27,7 +27,7 @@ use crate::coordinator::Coordinator;
 use crate::error::{CoordError, Result, no_segment};
 use crate::leader_notes::LeaderNotes;
 use crate::metrics;
-use crate::milvus::{INDEX_VERSION, store_root};
+use crate::milvus::INDEX_VERSION;
 use crate::wire::schema_of;
 use progress::{IndexProgress, Over, fail_reason};
 
@@ -115,7 +115,7 @@ impl Coordinator {
                 ))
             })?;
         // Its index nodes know more types than ours.
-        if self.settings().milvus.is_on() {
+        if self.settings().mode.is_milvus() {
             return Ok(field.name.clone());
         }
         let kind = FieldType::from_schema(field)
@@ -291,10 +291,7 @@ impl Coordinator {
         let _turn = self.long_answer_permit(ids.len()).await?;
         let mut room = AnswerRoom::of_part("name fewer segments at a time");
         let settings = self.settings();
-        let root = settings
-            .milvus
-            .is_on()
-            .then(|| store_root(&settings.object_store));
+        let root = settings.mode.file_root(&settings.object_store);
         let infos = self.answer_each(&ids, &mut room, |state, &id| {
             let files = rows.iter().filter_map(|row| to_files(state, row, id));
             let mut index_infos: Vec<IndexFilePathInfo> = files.collect();

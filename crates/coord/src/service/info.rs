@@ -274,6 +274,6 @@ fn once(fields: &mut [FieldBinlog]) {
     }
 }
 
-pub(super) fn check_id_count(count: usize) -> Result<()> {
+pub(crate) fn check_id_count(count: usize) -> Result<()> {
     at_most(SEGMENTS_MAX, count, "segments")
 }

@@ -73,7 +73,7 @@ impl Coordinator {
         let lease = self
             .etcd()
             .read(|rows| quorate_etcd::lease(rows, milvus::LEASE));
-        if self.settings().milvus.is_on() || lease.is_ok_and(|lease| lease.is_some()) {
+        if self.settings().mode.is_milvus() || lease.is_ok_and(|lease| lease.is_some()) {
             return Err(CoordError::Invalid(
                 "this cluster serves a Milvus with its own data nodes (quorate.milvus.rootPath); start \
                  Quorate's data nodes on another cluster"

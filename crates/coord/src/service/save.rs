@@ -1,7 +1,5 @@
 //! SaveBinlogPaths: puts log files that a data node has written on the log (`docs/rules.md` §4.3 to §4.7).
 
-mod late_deletes;
-
 use quorate_meta::command::Command;
 use quorate_meta::model::SegmentState;
 use quorate_meta::plan::new_files::{NewFiles, new_files};
@@ -13,6 +11,7 @@ use quorate_rpc::status;
 use super::{POSITIONS_MAX, at_most, source_of};
 use crate::coordinator::Coordinator;
 use crate::error::{CoordError, Result, no_segment};
+use crate::milvus::late_deletes;
 use crate::{metrics, reported_logs, wire};
 
 /// Most log files in one save. Applying them takes every replica some 20 milliseconds.
@@ -150,7 +149,7 @@ fn ignored(request: &SaveBinlogPathsRequest) -> Result<pb::SaveBinlogs> {
 }
 
 /// A save with its sender and its segment, but without files.
-fn addressed(request: &SaveBinlogPathsRequest) -> pb::SaveBinlogs {
+pub(crate) fn addressed(request: &SaveBinlogPathsRequest) -> pb::SaveBinlogs {
     pb::SaveBinlogs {
         segment_id: request.segment_id,
         collection_id: request.collection_id,
@@ -164,7 +163,7 @@ fn addressed(request: &SaveBinlogPathsRequest) -> pb::SaveBinlogs {
 }
 
 /// First positions of segments, without those that have no message id.
-fn start_positions(request: &SaveBinlogPathsRequest) -> Vec<pb::SegmentPosition> {
+pub(crate) fn start_positions(request: &SaveBinlogPathsRequest) -> Vec<pb::SegmentPosition> {
     let told = request.start_positions.iter().filter_map(|entry| {
         let position = entry.start_position.as_ref()?;
         (!position.msg_id.is_empty()).then(|| pb::SegmentPosition {

@@ -82,7 +82,7 @@ impl Running {
 
     /// Whether the leader is to be the DataCoord of a Milvus.
     pub fn serves_milvus(&self) -> bool {
-        self.state.lock().loaded.config.milvus.is_on()
+        self.state.lock().loaded.config.milvus.mode().is_milvus()
     }
 
     /// Every setting with its value; secrets are not shown.

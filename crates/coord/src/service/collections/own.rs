@@ -31,7 +31,7 @@ pub(super) fn read(pairs: &[KeyValuePair]) -> Result<Vec<pb::Property>> {
 ///
 /// # Errors
 /// Why not.
-pub(super) fn check(
+pub(crate) fn check(
     cluster: &PlanPolicy,
     before: Option<&pb::CollectionOwn>,
     set: &[pb::Property],

@@ -8,7 +8,6 @@ use quorate_rpc::proto::milvus::schema::{DataType, FieldSchema};
 
 use crate::coordinator::Coordinator;
 use crate::error::{CoordError, Result};
-use crate::milvus;
 use crate::wire;
 use crate::wire::schema_of;
 
@@ -48,7 +47,7 @@ pub(super) fn read(coordinator: &Coordinator, row: &IndexBuild, version: u32) ->
             FLAT.iter()
                 .any(|flat| pair.value.eq_ignore_ascii_case(flat))
         });
-    let is_small = coordinator.settings().milvus.is_on() && row.rows < milvus::INDEXED_ROWS_MIN;
+    let is_small = row.rows < coordinator.settings().mode.min_indexed_rows();
     if is_flat || is_small {
         return Ok(Work::NoFiles);
     }

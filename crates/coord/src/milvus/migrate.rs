@@ -62,7 +62,7 @@ impl Coordinator {
     pub fn check_serves_milvus(&self) -> Result<()> {
         let is_served = match self.state().milvus_move() {
             MilvusMove::None => true,
-            MilvusMove::Given => !self.settings().milvus.is_on(),
+            MilvusMove::Given => !self.settings().mode.is_milvus(),
             MilvusMove::Taking | MilvusMove::Giving | MilvusMove::Forgetting => false,
         };
         if is_served {
@@ -77,11 +77,10 @@ impl Coordinator {
     /// its files. Empty when none is served. Only replicas with the same ones give the same answers.
     pub fn milvus_paths(&self) -> String {
         let settings = self.settings();
-        if !settings.milvus.is_on() {
-            return String::new();
+        match settings.mode.file_root(&settings.object_store) {
+            Some(files) => format!("{} {files}", settings.mode.root_path()),
+            None => String::new(),
         }
-        let files = store_root(&settings.object_store);
-        format!("{} {files}", settings.milvus.root_path)
     }
 
     /// Takes over the metadata of the Milvus that this cluster serves, or gives it back. The answer says where the next
@@ -93,7 +92,7 @@ impl Coordinator {
     pub async fn move_milvus(&self, request: MoveMilvusRequest) -> Result<MoveMilvusResponse> {
         let scope = self.scope()?;
         let settings = self.settings();
-        if !settings.milvus.is_on() {
+        if !settings.mode.is_milvus() {
             return refused(
                 "this cluster serves no Milvus: set quorate.milvus.rootPath at every replica first",
             );
@@ -102,7 +101,7 @@ impl Coordinator {
             return refused("there is no dry run of giving the metadata back");
         }
         let _single = scope.milvus_step.lock().await;
-        let root_path = settings.milvus.root_path.clone();
+        let root_path = settings.mode.root_path().to_owned();
         let mut progress = request.progress.unwrap_or_default();
         if progress.step() == MilvusMoveStep::Begin {
             progress.root_path.clone_from(&root_path);

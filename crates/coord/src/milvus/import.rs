@@ -22,15 +22,15 @@ use quorate_rpc::proto::milvus::data::{
 use quorate_rpc::proto::milvus::msg::MsgPosition;
 use quorate_rpc::status::{self, Code};
 
-use super::info::check_id_count;
 use crate::coordinator::Coordinator;
 use crate::error::{CoordError, Result, no_segment};
 use crate::outbound::{base_for, registered_endpoint};
+use crate::service::info::check_id_count;
 
 /// Most bulk inserts that data nodes are working on.
 pub const BULK_INSERTS_MAX: usize = 1000;
 /// How long one may take. Milvus's data nodes and its RootCoord give up after 15 minutes.
-pub(super) const IMPORT_TIMEOUT: Duration = Duration::from_secs(20 * 60);
+pub(crate) const IMPORT_TIMEOUT: Duration = Duration::from_secs(20 * 60);
 /// Deadline for telling a data node of a segment. It reads the statistics of the primary keys meanwhile.
 const ADD_TIMEOUT: Duration = Duration::from_secs(15);
 /// Segments that one command gives to readers.
@@ -227,7 +227,7 @@ impl Coordinator {
     }
 
     /// Those of these segments that a bulk insert has filled and nobody has sealed.
-    pub(super) fn imported_among(&self, segments: &[SegmentId]) -> Vec<SegmentId> {
+    pub(crate) fn imported_among(&self, segments: &[SegmentId]) -> Vec<SegmentId> {
         let state = self.state();
         let is_filled = |id: &SegmentId| {
             let segment = state.healthy_segment(*id);

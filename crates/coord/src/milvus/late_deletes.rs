@@ -6,15 +6,16 @@ use quorate_meta::{SegmentId, State, pb};
 use quorate_objects::LogPath;
 use quorate_rpc::proto::milvus::data::SaveBinlogPathsRequest;
 
-use super::{addressed, source_of, start_positions};
 use crate::error::Result;
 use crate::reported_logs::{ReportedLogs, future_segment, to_refs};
+use crate::service::save::{addressed, start_positions};
+use crate::service::source_of;
 
 /// The command by which such deletes reach their rows. `None`: there are none.
 ///
 /// # Errors
 /// A log file has an impossible path or number.
-pub(super) fn command(
+pub(crate) fn command(
     state: &State,
     request: &SaveBinlogPathsRequest,
 ) -> Result<Option<pb::SaveBinlogs>> {
@@ -56,7 +57,7 @@ pub(super) fn command(
 
 /// The files of a segment as a save names them: without paths that follow from its ids. Deletes for it that came before
 /// it was known have such a path, and may be saved again.
-pub(super) fn as_saved(segment: &Segment, mut files: Vec<pb::BinlogRef>) -> Vec<pb::BinlogRef> {
+pub(crate) fn as_saved(segment: &Segment, mut files: Vec<pb::BinlogRef>) -> Vec<pb::BinlogRef> {
     let deletes = files.iter_mut();
     for file in deletes.filter(|file| file.kind() == pb::LogKind::Delta) {
         if file.path == log_path(segment, file) {

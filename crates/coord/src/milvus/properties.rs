@@ -8,10 +8,10 @@ use quorate_rpc::proto::milvus::common::{self, KeyValuePair};
 use quorate_rpc::proto::milvus::data::AlterCollectionRequest;
 use quorate_rpc::status;
 
-use super::own;
 use crate::coordinator::Coordinator;
 use crate::error::{CoordError, Result};
 use crate::leader::Scope;
+use crate::service::collections::own;
 
 /// Longest time to live in seconds, some 31 years.
 const SECONDS_MAX: u64 = 999_999_999;
@@ -37,7 +37,7 @@ impl Coordinator {
     ///
     /// # Errors
     /// As [`broadcast_altered_collection`](Self::broadcast_altered_collection).
-    pub(in crate::service) async fn take_over_ttl(
+    pub(super) async fn take_over_ttl(
         &self,
         scope: &Scope,
         id: CollectionId,

@@ -1,6 +1,10 @@
 //! What only the RootCoord of a Milvus knows: the time by which rows are stamped, and collections that it has not
 //! announced. Only the DataCoord of that Milvus asks for it (`quorate.milvus.rootPath`).
 
+mod client;
+mod clock;
+pub(crate) mod follow;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -15,8 +19,10 @@ use quorate_rpc::proto::milvus::milvus::ShowPartitionsResponse;
 use crate::coordinator::Coordinator;
 use crate::error::{CoordError, Result};
 use crate::leader::Scope;
-use crate::milvus::{MilvusKeys, session_address};
-use crate::outbound::RootCoordError;
+use crate::milvus::{MilvusKeys, Mode, session_address};
+
+pub use client::{GrpcRootCoord, RootCoord, RootCoordError};
+pub use clock::RootClock;
 
 /// How long RootCoord may take for an answer.
 const TIMEOUT: Duration = Duration::from_secs(1);
@@ -73,7 +79,7 @@ impl Coordinator {
 
     /// Where the RootCoord of the Milvus runs.
     async fn root_coord_address(&self) -> std::result::Result<String, String> {
-        let keys = MilvusKeys::new(&self.settings().milvus.root_path);
+        let keys = MilvusKeys::new(self.settings().mode.root_path());
         let request = RangeRequest {
             key: keys.session("rootcoord").into(),
             ..Default::default()
@@ -88,10 +94,10 @@ impl Coordinator {
     ///
     /// # Errors
     /// RootCoord has not told its time yet, or this leader can give no timestamps.
-    pub(super) async fn row_time(&self, scope: &Scope) -> Result<Ts> {
-        match self.settings().milvus.is_on() {
-            true => scope.root_clock.now().ok_or_else(untold),
-            false => scope.clock.alloc(1).await,
+    pub(crate) async fn row_time(&self, scope: &Scope) -> Result<Ts> {
+        match self.settings().mode {
+            Mode::Milvus(_) => scope.root_clock.now().ok_or_else(untold),
+            Mode::Standalone => scope.clock.alloc(1).await,
         }
     }
 
@@ -106,7 +112,7 @@ impl Coordinator {
         collection: CollectionId,
     ) -> Result<Ts> {
         let settings = self.settings();
-        if !settings.milvus.is_on() {
+        if !settings.mode.is_milvus() {
             let row = state.collection(collection);
             return match row.is_some_and(|row| belongs_to_served_milvus(row)) {
                 true => Err(CoordError::NotReady(format!(
@@ -126,7 +132,7 @@ impl Coordinator {
     ///
     /// # Errors
     /// `NotReady`: RootCoord does not answer. What is known of a collection without that is enough.
-    pub(super) async fn ask_root_coord(
+    pub(crate) async fn ask_root_coord(
         &self,
         scope: &Scope,
         named: BTreeSet<(i64, i64)>,

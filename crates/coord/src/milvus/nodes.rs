@@ -25,10 +25,10 @@ use quorate_rpc::proto::milvus::index::{
 };
 use tokio::time::Instant;
 
-use super::{DataNodes, NodeError};
 use crate::coordinator::Coordinator;
 use crate::leader::Scope;
 use crate::milvus::{INDEX_VERSION, MilvusKeys, store_root, to_storage_config};
+use crate::outbound::{DataNodes, NodeError};
 use quorate_etcd_server::change_as_leader;
 
 /// Passes calls on, and translates those to the nodes of a Milvus.
@@ -145,7 +145,7 @@ impl MilvusNodes {
 }
 
 fn watch_key(coordinator: &Coordinator, node: DataNodeId, channel: &str) -> String {
-    MilvusKeys::new(&coordinator.settings().milvus.root_path).watch(node, channel)
+    MilvusKeys::new(coordinator.settings().mode.root_path()).watch(node, channel)
 }
 
 async fn change(scope: &Scope, change: Change) -> Result<(), String> {

@@ -62,13 +62,13 @@ impl ServedMilvus {
     }
 }
 
-pub(super) async fn run(coordinator: Arc<Coordinator>, scope: Arc<Scope>) {
+pub(crate) async fn run(coordinator: Arc<Coordinator>, scope: Arc<Scope>) {
     let never = tokio::sync::Notify::new();
     let mut served: Option<ServedMilvus> = None;
     let mut failure = String::new();
     let mut dropped = None;
     loop {
-        let root_path = coordinator.settings().milvus.root_path.clone();
+        let root_path = coordinator.settings().mode.root_path().to_owned();
         let pause = match root_path.is_empty() {
             true => IDLE_ROUND,
             false => ROUND,

@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 
+use super::clock::ASK_INTERVAL;
 use crate::coordinator::Coordinator;
-use crate::leader::{ASK_INTERVAL, Scope};
+use crate::leader::Scope;
 
-pub(super) async fn run(coordinator: Arc<Coordinator>, scope: Arc<Scope>) {
+pub(crate) async fn run(coordinator: Arc<Coordinator>, scope: Arc<Scope>) {
     let never = tokio::sync::Notify::new();
     loop {
-        if coordinator.settings().milvus.is_on()
+        if coordinator.settings().mode.is_milvus()
             && let Err(error) = coordinator.root_coord_timestamp(&scope).await
         {
             // A lasting silence is an alarm.

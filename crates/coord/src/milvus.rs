@@ -1,6 +1,7 @@
 //! Quorate as the DataCoord and IndexCoord of Milvus 2.3.5, whose metadata is in this cluster's etcd keyspace.
 //!
 //! - `settings.rs`: the [`Mode`], and what depends on it.
+//! - `ownership.rs`: what operators may not do to Milvus's collections.
 //! - `session.rs`: registers the leader in Milvus's session keys, and follows Milvus's nodes.
 //! - `nodes.rs`: requests to those nodes. Data nodes receive their channels through keys.
 //! - `root_coord.rs`: what only RootCoord knows: the time, and the collections.
@@ -15,6 +16,7 @@ mod messages;
 mod migrate;
 mod nodes;
 mod obstacles;
+mod ownership;
 mod prefix_copy;
 mod properties;
 mod registration;
@@ -33,6 +35,7 @@ pub(crate) use keys::{MilvusKeys, NodeSession, running_nodes, server_id, session
 pub(crate) use messages::{CollectionInfo, FieldIndex, PartitionInfo, SegmentIndex};
 pub(crate) use nodes::MilvusNodes;
 pub(crate) use obstacles::{find_strangers, has_collections, has_metadata};
+pub(crate) use ownership::Operation;
 pub(crate) use prefix_copy::PrefixCopy;
 pub(crate) use registration::{LEASE, Registration, is_registered, put, register};
 pub use root_coord::{GrpcRootCoord, RootClock, RootCoord, RootCoordError};

@@ -83,6 +83,13 @@ pub(crate) async fn find(
         .describe(name)
         .await
         .map_err(|source| failed(format!("look collection {name:?} up"), source))?;
+    if found.as_ref().is_some_and(|it| it.owned_by_milvus) {
+        return Err(CollectionError::Unusable {
+            collection: name.to_owned(),
+            reason: "it belongs to Milvus; use Milvus's insert, delete, query and search"
+                .to_owned(),
+        });
+    }
     found.map(KnownCollection::new).transpose()
 }
 

@@ -1,6 +1,7 @@
 //! What is known of a call besides its messages: a row of one table (`calls/table.rs`). Everything reads that row, from
 //! the check of roles to the documentation. A call over HTTP has the row of the method behind its route.
 
+mod milvus;
 mod route;
 mod row;
 mod table;
@@ -14,6 +15,7 @@ use http::Request;
 use crate::access::Allowed;
 use crate::{json, proto, refusal};
 
+pub use milvus::OnMilvus;
 pub use route::Route;
 pub(crate) use route::{Found, find};
 pub(crate) use table::MISSING_SERVICES;
@@ -41,6 +43,8 @@ pub struct Call {
     pub path: &'static str,
     /// Who may call it.
     pub open_to: Allowed,
+    /// Whether it is allowed on a collection that Milvus owns.
+    pub on_milvus: OnMilvus,
     /// Who answers it.
     pub answered_by: AnsweredBy,
     /// How long it may take when its caller does not say.

@@ -35,6 +35,7 @@ mod members;
 mod milvus_methods;
 mod milvus_mode;
 mod milvus_move;
+mod milvus_owned;
 mod moves;
 mod odd_inputs;
 mod odd_requests;

@@ -39,13 +39,13 @@ pub(super) const ROOT_PATH: &str = "by-dev";
 const KEYS: &str = "by-dev/meta/";
 const KEYS_END: &str = "by-dev/meta0";
 /// A collection that RootCoord has numbered.
-const COLLECTION: i64 = 446_000_000_000_000_001;
+pub(super) const COLLECTION: i64 = 446_000_000_000_000_001;
 
 /// A Milvus that keeps its metadata in a replica.
 pub(super) struct Milvus(Channel);
 
 /// A data node and an index node in one process, as in a standalone Milvus.
-struct Nodes {
+pub(super) struct Nodes {
     /// Their sessions' keys end with it.
     lease: i64,
     /// Their addresses, by the names of their sessions.
@@ -94,13 +94,13 @@ impl Milvus {
     }
 
     /// Starts a part that refuses every call. Returns its address.
-    async fn start(&self, name: &str, server_id: i64, lease: i64) -> String {
+    pub(super) async fn start(&self, name: &str, server_id: i64, lease: i64) -> String {
         let refuses = FakeServer::new(&Memory::new(()));
         self.start_part(name, server_id, lease, refuses).await
     }
 
     /// Starts a part with these answers, and writes its session. Returns its address.
-    async fn start_part(
+    pub(super) async fn start_part(
         &self,
         name: &str,
         server_id: i64,
@@ -116,7 +116,7 @@ impl Milvus {
         address
     }
 
-    async fn start_nodes(&self, server_id: i64) -> Nodes {
+    pub(super) async fn start_nodes(&self, server_id: i64) -> Nodes {
         let lease = self.grant().await;
         let mut addresses = BTreeMap::new();
         for role in ["datanode", "indexnode"] {
@@ -128,7 +128,7 @@ impl Milvus {
     }
 
     /// Waits until this key orders a data node to watch a channel.
-    async fn ordered(&self, key: &str) -> ChannelWatchInfo {
+    pub(super) async fn ordered(&self, key: &str) -> ChannelWatchInfo {
         until("the data node is told to watch the channel", async || {
             let kv = self.keys().await?.remove(key)?;
             let order = ChannelWatchInfo::decode(kv.value).unwrap();
@@ -138,7 +138,7 @@ impl Milvus {
     }
 
     /// Answers an order as data nodes do: only if the key was written once.
-    async fn answer(&self, key: &str, order: ChannelWatchInfo) {
+    pub(super) async fn answer(&self, key: &str, order: ChannelWatchInfo) {
         let key = Bytes::from(format!("{KEYS}{key}"));
         let unchanged = api::Compare {
             result: CompareResult::Equal.into(),
@@ -168,16 +168,16 @@ impl Milvus {
 }
 
 /// The channel of the collection that RootCoord announces.
-fn channel_name() -> String {
+pub(super) fn channel_name() -> String {
     format!("by-dev-rootcoord-dml_0_{COLLECTION}v0")
 }
 
-fn watch_key(server_id: i64, channel: &str) -> String {
+pub(super) fn watch_key(server_id: i64, channel: &str) -> String {
     format!("channelwatch/{server_id}/{channel}")
 }
 
 /// A cluster that is the DataCoord of a Milvus.
-async fn serving(replicas: usize) -> Cluster {
+pub(super) async fn serving(replicas: usize) -> Cluster {
     let options = Options::new(replicas, 0).patient().set(SETTING, ROOT_PATH);
     Cluster::start(options).await
 }
@@ -240,7 +240,7 @@ pub(super) async fn alarm(cluster: &Cluster, says: Option<&str>) {
 }
 
 /// Announces the channel of a new collection, as RootCoord does.
-async fn announce(cluster: &Cluster) -> String {
+pub(super) async fn announce(cluster: &Cluster) -> String {
     let channel = channel_name();
     let request = WatchChannelsRequest {
         collection_id: COLLECTION,

@@ -12,16 +12,15 @@ use quorate_rpc::proto::quorate::admin::{
 use quorate_tests::ask;
 use quorate_tests::cluster::{Cluster, Options, small_schema, until};
 
-use super::milvus_mode::{Milvus, ROOT_PATH, alarm, found_at_leader, restart_with};
+use super::milvus_mode::{COLLECTION, Milvus, ROOT_PATH, alarm, found_at_leader, restart_with};
 
 /// Ids that RootCoord has given out.
-const COLLECTION: i64 = 446_000_000_000_000_001;
-const PARTITION: i64 = COLLECTION + 1;
-const SEGMENT: i64 = COLLECTION + 2;
+pub(super) const PARTITION: i64 = COLLECTION + 1;
+pub(super) const SEGMENT: i64 = COLLECTION + 2;
 const LOG: i64 = COLLECTION + 3;
 
 /// The keys of a collection with one flushed segment, as RootCoord and DataCoord store them.
-fn stored() -> Vec<(String, Vec<u8>)> {
+pub(super) fn stored() -> Vec<(String, Vec<u8>)> {
     let channel = format!("by-dev-rootcoord-dml_0_{COLLECTION}v0");
     let position = |timestamp| MsgPosition {
         channel_name: channel.clone(),
@@ -30,6 +29,7 @@ fn stored() -> Vec<(String, Vec<u8>)> {
         ..Default::default()
     };
     let mut schema = small_schema();
+    schema.name = "docs".into();
     let mut fields = std::mem::take(&mut schema.fields);
     for (id, field) in (100..).zip(&mut fields) {
         field.field_id = id;
@@ -95,7 +95,7 @@ fn stored() -> Vec<(String, Vec<u8>)> {
 }
 
 /// Moves the metadata, call by call, and returns what was done at the end.
-async fn move_all(cluster: &Cluster, back: bool) -> MilvusMoveProgress {
+pub(super) async fn move_all(cluster: &Cluster, back: bool) -> MilvusMoveProgress {
     let mut progress = None;
     loop {
         let request = MoveMilvusRequest {
@@ -113,18 +113,41 @@ async fn move_all(cluster: &Cluster, back: bool) -> MilvusMoveProgress {
     }
 }
 
-#[tokio::test]
-async fn a_running_milvus_is_taken_over_and_given_back() {
-    let mut cluster = Cluster::start(Options::new(1, 0)).await;
+/// A replica that is configured to be the DataCoord of the Milvus with these keys, before the takeover.
+pub(super) async fn before_takeover(
+    options: Options,
+    keys: &[(String, Vec<u8>)],
+) -> (Cluster, Milvus) {
+    let mut cluster = Cluster::start(options).await;
     let milvus = Milvus::at(&cluster, 0);
-    for (name, value) in stored() {
-        milvus.put(&name, value, 0).await;
+    for (name, value) in keys {
+        milvus.put(name, value.clone(), 0).await;
     }
     restart_with(&mut cluster, ROOT_PATH).await;
     let milvus = Milvus::at(&cluster, 0);
+    // The etcd port opens a moment later.
+    until("the replica responds", async || milvus.keys().await).await;
+    (cluster, milvus)
+}
+
+/// A replica that has taken over these keys.
+pub(super) async fn taken_over(options: Options, keys: &[(String, Vec<u8>)]) -> (Cluster, Milvus) {
+    let (cluster, milvus) = before_takeover(options, keys).await;
+    move_all(&cluster, false).await;
+    (cluster, milvus)
+}
+
+/// The error of a command that must fail.
+pub(super) async fn rejected(cluster: &Cluster, command: &str) -> String {
+    let output = cluster.cli(&command.split(' ').collect::<Vec<_>>()).await;
+    assert_eq!(output.status.code(), Some(1), "{command}: {output:?}");
+    String::from_utf8(output.stderr).unwrap()
+}
+
+#[tokio::test]
+async fn a_running_milvus_is_taken_over_and_given_back() {
+    let (cluster, milvus) = before_takeover(Options::new(1, 0), &stored()).await;
     alarm(&cluster, Some("quorate migrate milvus")).await;
-    // The port for etcd's clients opens a moment later.
-    until("the replica answers", async || milvus.keys().await).await;
 
     // A newer Milvus has more tables.
     let lease = milvus.grant().await;

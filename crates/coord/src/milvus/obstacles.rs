@@ -34,7 +34,7 @@ pub(crate) async fn find_strangers(coordinator: &Coordinator) -> EtcdResult<Opti
     Ok(key.map(|key| {
         format!(
             "collections of another Milvus are here, which finds this cluster by {key}; set quorate.milvus.rootPath \
-             back, or drop them first"
+             back, and run `quorate migrate milvus --back` first"
         )
     }))
 }

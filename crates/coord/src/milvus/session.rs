@@ -273,7 +273,7 @@ async fn leave(coordinator: &Coordinator, scope: &Scope) -> EtcdResult<Option<St
         if has_collections(&coordinator.state()) {
             return Ok(Some(
                 "collections of a Milvus are here, and quorate.milvus.rootPath is not set: set it again at every \
-                 replica, and then give them back with `quorate migrate milvus --back`, or drop them"
+                 replica, and then give them back with `quorate migrate milvus --back`"
                     .into(),
             ));
         }

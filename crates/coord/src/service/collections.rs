@@ -26,12 +26,15 @@ use quorate_rpc::proto::quorate::collection::{
 use super::answer::{IN_PAGES, Listing};
 use crate::coordinator::Coordinator;
 use crate::error::{CoordError, Result};
+use crate::milvus::Operation;
 use crate::wire;
 use crate::wire::schema_of;
 use quorate_leadership::own_state::is_caught_up;
 
 /// The word for a partition in messages. Partitions have a rule of their own for names.
 pub(super) const PARTITION: &str = "partition";
+/// The prefix of the properties that Milvus defines for a collection.
+const MILVUS_PROPERTIES: &str = "collection.";
 /// Longest name.
 pub const NAME_BYTES_MAX: usize = 255;
 /// Field ids below this are Milvus's system fields.
@@ -54,12 +57,10 @@ impl Coordinator {
         request: CreateCollectionRequest,
     ) -> Result<CreateCollectionResponse> {
         let scope = self.scope()?;
-        if self.settings().mode.is_milvus() {
-            return Err(CoordError::Rejected(
-                RejectReason::IllegalState,
-                "this cluster serves a Milvus (quorate.milvus.rootPath); create the collection there".into(),
-            ));
-        }
+        let settings = self.settings();
+        settings
+            .mode
+            .allows_new(Operation::CreateCollection, &request.name)?;
         check_name("collection", &request.name)?;
         let mut schema = request.schema.unwrap_or_default();
         schema.name.clone_from(&request.name);
@@ -75,7 +76,7 @@ impl Coordinator {
             )));
         }
         let properties = own::read(&request.properties)?;
-        own::check(&self.settings().policy.plan, None, &properties, &[])?;
+        own::check(&settings.policy.plan, None, &properties, &[])?;
         let first = scope.alloc_ids(2).await?;
         let command = Command::CreateCollection(pb::CreateCollection {
             id: first,
@@ -115,8 +116,18 @@ impl Coordinator {
         let set = own::read(&request.properties)?;
         let row = find(&*self.read().await?, &request.name, request.id).cloned();
         let row = row.ok_or_else(|| not_found(&named(&request.name, request.id)))?;
-        let policy = &self.settings().policy.plan;
-        own::check(policy, row.own.as_ref(), &set, &request.delete_keys)?;
+        let settings = self.settings();
+        // Milvus has no record of the other settings, which only tune the planners.
+        let mut keys = set.iter().map(|it| &it.key).chain(&request.delete_keys);
+        if keys.any(|key| key.starts_with(MILVUS_PROPERTIES)) {
+            settings.mode.allows(Operation::AlterCollection, &row)?;
+        }
+        own::check(
+            &settings.policy.plan,
+            row.own.as_ref(),
+            &set,
+            &request.delete_keys,
+        )?;
         let command = Command::AlterCollection(pb::AlterCollection {
             id: row.id,
             set,
@@ -140,7 +151,7 @@ impl Coordinator {
     /// Drops a collection. Dropping one that does not exist succeeds.
     ///
     /// # Errors
-    /// This replica does not lead.
+    /// Milvus owns it, or this replica does not lead.
     pub async fn drop_collection(
         &self,
         request: DropCollectionRequest,
@@ -148,10 +159,13 @@ impl Coordinator {
         let scope = self.scope()?;
         let id = {
             let state = self.read().await?;
-            match find(&state, &request.name, request.id) {
-                Some(row) => row.id,
-                None => return Ok(DropCollectionResponse { dropped: false }),
-            }
+            let Some(row) = find(&state, &request.name, request.id) else {
+                return Ok(DropCollectionResponse { dropped: false });
+            };
+            self.settings()
+                .mode
+                .allows(Operation::DropCollection, row)?;
+            row.id
         };
         let command = Command::DropCollection(pb::DropCollection { id });
         let outcome = scope.propose_unfenced_outcome(command).await?;
@@ -256,19 +270,30 @@ impl Coordinator {
             expired_before: expired_before.0,
             expired_rows: own.expired_rows,
             bytes,
+            owned_by_milvus: self.settings().mode.milvus_owns(row),
         })
+    }
+
+    /// Checks an operation on the collection with this id. An unknown one is left to the command.
+    pub(super) async fn check_owner(&self, operation: Operation, collection: i64) -> Result<()> {
+        match self.read().await?.collection(CollectionId(collection)) {
+            Some(row) => self.settings().mode.allows(operation, row),
+            None => Ok(()),
+        }
     }
 
     /// Creates a partition; the name is its natural key.
     ///
     /// # Errors
-    /// `CollectionNotFound`, a bad name, too many partitions, or this replica does not lead.
+    /// `CollectionNotFound`, a bad name, too many partitions, Milvus owns the collection, or this replica does not lead.
     pub async fn create_partition(
         &self,
         request: CreatePartitionRequest,
     ) -> Result<CreatePartitionResponse> {
         let scope = self.scope()?;
         check_name(PARTITION, &request.name)?;
+        self.check_owner(Operation::CreatePartition, request.collection_id)
+            .await?;
         let id = scope.alloc_ids(1).await?;
         let command = Command::CreatePartition(pb::CreatePartition {
             collection_id: request.collection_id,
@@ -294,12 +319,14 @@ impl Coordinator {
     /// Drops a partition. Dropping one that does not exist succeeds.
     ///
     /// # Errors
-    /// `CollectionNotFound`, the default partition, or this replica does not lead.
+    /// `CollectionNotFound`, the default partition, Milvus owns the collection, or this replica does not lead.
     pub async fn drop_partition(
         &self,
         request: DropPartitionRequest,
     ) -> Result<DropPartitionResponse> {
         let scope = self.scope()?;
+        self.check_owner(Operation::DropPartition, request.collection_id)
+            .await?;
         let command = Command::DropPartition(pb::DropPartition {
             collection_id: request.collection_id,
             name: request.name,

@@ -20,6 +20,7 @@ use super::answer::AnswerRoom;
 use super::collections::{PARTITION, check_name, find, named, not_found};
 use crate::coordinator::Coordinator;
 use crate::error::{CoordError, Result};
+use crate::milvus::Operation;
 use crate::wire::schema_of;
 
 /// A collection or a part of it.
@@ -79,7 +80,7 @@ impl Coordinator {
     /// What a drop would take away, and until when it could be restored.
     ///
     /// # Errors
-    /// There is no such collection, partition or index, or this replica does not lead.
+    /// There is no such collection, partition or index, Milvus owns it, or this replica does not lead.
     pub async fn preview_drop(&self, request: PreviewDropRequest) -> Result<PreviewDropResponse> {
         let part = {
             let state = self.read().await?;
@@ -98,6 +99,12 @@ impl Coordinator {
                     Kind::Partition(found.ok_or_else(|| no_partition(partition))?)
                 }
             };
+            let operation = match kind {
+                Kind::Collection => Operation::DropCollection,
+                Kind::Partition(_) => Operation::DropPartition,
+                Kind::Index(_) => Operation::DropIndex,
+            };
+            self.settings().mode.allows(operation, &of)?;
             Part { of, kind }
         };
         Ok(PreviewDropResponse {
@@ -167,22 +174,18 @@ impl Coordinator {
         request: RestoreCollectionRequest,
     ) -> Result<RestoreCollectionResponse> {
         let scope = self.scope()?;
-        if self.settings().mode.is_milvus() {
-            return Err(CoordError::Rejected(
-                RejectReason::IllegalState,
-                "this cluster serves a Milvus (quorate.milvus.rootPath), and no Milvus can serve a collection that was \
-                 created here"
-                    .into(),
-            ));
-        }
+        let settings = self.settings();
+        let name = named(&request.name, request.id);
+        settings
+            .mode
+            .allows_new(Operation::RestoreCollection, &name)?;
         if !request.new_name.is_empty() {
             check_name("collection", &request.new_name)?;
         }
         let row = dropped_collection(&*self.read().await?, &request.name, request.id);
-        let row = row.ok_or_else(|| {
-            let what = named(&request.name, request.id);
-            nothing_left(RejectReason::CollectionNotFound, "collection", &what)
-        })?;
+        let row =
+            row.ok_or_else(|| nothing_left(RejectReason::CollectionNotFound, "collection", &name))?;
+        settings.mode.allows(Operation::RestoreCollection, &row)?;
         let schema = match request.new_name.as_str() {
             "" => Vec::new(),
             name => {
@@ -222,6 +225,9 @@ impl Coordinator {
             let state = self.read().await?;
             let row = state.live_collection(collection);
             let row = row.ok_or_else(|| not_found(&collection.to_string()))?;
+            self.settings()
+                .mode
+                .allows(Operation::RestorePartition, row)?;
             let meant = row.partitions.iter().filter(|own| match &*request.name {
                 "" => own.id == request.id,
                 name => own.name == name && fits(request.id, own.id),
@@ -279,6 +285,9 @@ impl Coordinator {
             }
         };
         let index = row.as_ref().and_then(|row| row.index.as_ref());
+        let collection = index.map_or(request.collection_id, |index| index.collection_id);
+        self.check_owner(Operation::RestoreIndex, collection)
+            .await?;
         let index = index.ok_or_else(|| no_index(&named(&request.name, request.id)))?;
         let name = match request.new_name.as_str() {
             "" => index.name.clone(),

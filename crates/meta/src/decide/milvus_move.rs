@@ -106,7 +106,7 @@ pub(super) fn step(
         (MilvusMove::None | MilvusMove::Given, MilvusMove::Taking) if state.has_milvus_rows() => {
             return reject(
                 RejectReason::IllegalState,
-                "collections of a Milvus are here, or what is left of dropped ones: drop them, and begin again when \
+                "collections of a Milvus are here, or what is left of dropped ones: drop them in Milvus, and begin again when \
                  garbage collection has forgotten them",
             );
         }

@@ -54,7 +54,7 @@ fn refuse(remains: Remains, what: &str) -> Option<CommandOutcome> {
             "it is too late: what is dropped is kept for a time only (dataCoord.gc.dropTolerance)"
         }
         Remains::Unspecified => {
-            "it was dropped by a Milvus, or before all replicas were of a release that can take a drop back"
+            "its collection belongs to Milvus, or it was dropped before all replicas were of a release that can undo a drop"
         }
     };
     let detail = format!("{what} cannot be restored; {why}");

@@ -59,6 +59,9 @@ pub(super) async fn confirm(
     let dropped = match reply {
         Ok(reply) => reply.dropped.unwrap_or_default(),
         Err(error) if error.refusal() == Some(tonic::Code::NotFound) => return Ok(()),
+        Err(error) if error.refusal() == Some(tonic::Code::FailedPrecondition) => {
+            return Err(error.into());
+        }
         Err(error) => {
             return Err(CliError::from(error).hint("--yes drops without a question"));
         }

@@ -250,6 +250,7 @@ fn params_of(field: &FieldSchema, args: &CreateArgs) -> Vec<(String, String)> {
 async fn create(context: &Context, args: CreateArgs) -> Result<CommandAnswer, CliError> {
     let client = context.client()?;
     let collection = describe(&client, &args.collection).await?;
+    check_owner(&collection, "/milvus.proto.data.DataCoord/CreateIndex")?;
     let field = field_of(&collection, &args.field)?;
     let params = params_of(field, &args);
     let request = CreateIndexRequest {
@@ -417,6 +418,16 @@ async fn show(context: &Context, collection: &str, name: &str) -> Result<Command
     CommandAnswer::new(&ShownIndex { index, reasons }, text)
 }
 
+/// Rejects a request that Milvus's proxy has to send for one of its collections. The replica cannot tell who sends it.
+fn check_owner(collection: &Collection, path: &str) -> Result<(), CliError> {
+    match quorate_rpc::Call::to(path).milvus_rejection(&collection.name) {
+        Some(error) if collection.owned_by_milvus => {
+            Err(CliError::failed(anyhow::Error::msg(error)))
+        }
+        _ => Ok(()),
+    }
+}
+
 async fn drop_some(
     context: &Context,
     collection: &str,
@@ -425,6 +436,7 @@ async fn drop_some(
 ) -> Result<CommandAnswer, CliError> {
     let client = context.client()?;
     let collection = describe(&client, collection).await?;
+    check_owner(&collection, "/milvus.proto.data.DataCoord/DropIndex")?;
     let there = describe_indexes(&client, &collection, &name).await?;
     for index in &there {
         let asked_about = PreviewDropRequest {

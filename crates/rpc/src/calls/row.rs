@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{AnsweredBy, Call, Route, USUAL_TIMEOUT};
+use super::{AnsweredBy, Call, OnMilvus, Route, USUAL_TIMEOUT};
 use crate::access::Allowed;
 
 /// A call that changes nothing.
@@ -10,12 +10,12 @@ pub(super) const fn reads(path: &'static str, open_to: Allowed) -> Call {
     Call {
         only_reads: true,
         is_audited: false,
-        ..changes(path, open_to)
+        ..changes(path, open_to, OnMilvus::Unrelated)
     }
 }
 
 /// Any other call. It is audited if only operators may make it.
-pub(super) const fn changes(path: &'static str, open_to: Allowed) -> Call {
+pub(super) const fn changes(path: &'static str, open_to: Allowed, on_milvus: OnMilvus) -> Call {
     let (answered_by, is_audited) = match open_to {
         Allowed::Roles(roles) => (AnsweredBy::Leader, roles.is_empty()),
         // Each replica answers the first itself; the clients' port does not serve the second.
@@ -24,6 +24,7 @@ pub(super) const fn changes(path: &'static str, open_to: Allowed) -> Call {
     Call {
         path,
         open_to,
+        on_milvus,
         answered_by,
         timeout: USUAL_TIMEOUT,
         is_brief: false,

@@ -2,10 +2,14 @@
 //!
 //! Milvus's methods are open to those of its components that call them: proxies, RootCoord and QueryCoord are writers,
 //! data nodes are nodes. Only operators may drop rows or change members.
+//!
+//! A row for a request that changes something also says whether it is allowed on a collection that Milvus owns. Commands,
+//! HTTP routes and the console's actions are these requests.
 
 use std::time::Duration;
 
 use super::Call;
+use super::OnMilvus::{self, Rejected, ThroughMilvus};
 use super::row::{changes, reads};
 use crate::access::{Allowed, Role};
 
@@ -20,6 +24,10 @@ const READER: Allowed = Allowed::Roles(&[Role::Reader, Role::Writer]);
 /// Any role will do.
 const ANY_ROLE: Allowed = Allowed::Roles(&[Role::Reader, Role::Writer, Role::Node]);
 
+const UNRELATED: OnMilvus = OnMilvus::Unrelated;
+const ALLOWED: OnMilvus = OnMilvus::Allowed;
+const NO_RESTORE: &str = "what Milvus has dropped cannot be restored here: restore a Milvus backup";
+
 /// Garbage collection ends a round after 300 s, and then says how far it has come.
 const GC_TIMEOUT: Duration = Duration::from_secs(330);
 
@@ -30,14 +38,23 @@ const MOVE_TIMEOUT: Duration = Duration::from_secs(120);
 pub(super) static CALLS: &[Call] = &[
     reads("/milvus.proto.data.DataCoord/GetComponentStates", ANY_ROLE).local(),
     // A data node asks for segments when it imports files.
-    changes("/milvus.proto.data.DataCoord/AssignSegmentID", WRITER_NODE).brief(),
-    changes("/milvus.proto.data.DataCoord/Flush", WRITER)
+    changes(
+        "/milvus.proto.data.DataCoord/AssignSegmentID",
+        WRITER_NODE,
+        ALLOWED,
+    )
+    .brief(),
+    changes("/milvus.proto.data.DataCoord/Flush", WRITER, ALLOWED)
         .post("/api/v1/flush", "Have the rows of a collection written out")
         .needs(&["collection_id"]),
     reads("/milvus.proto.data.DataCoord/GetFlushState", READER)
         .anywhere()
         .get("/api/v1/flush", "Whether a flush is done"),
-    changes("/milvus.proto.data.DataCoord/SaveBinlogPaths", NODE),
+    changes(
+        "/milvus.proto.data.DataCoord/SaveBinlogPaths",
+        NODE,
+        ALLOWED,
+    ),
     reads("/milvus.proto.data.DataCoord/GetSegmentInfo", ANY_ROLE)
         .anywhere()
         .or_stale(),
@@ -47,16 +64,38 @@ pub(super) static CALLS: &[Call] = &[
     reads("/milvus.proto.data.DataCoord/GetRecoveryInfoV2", READER)
         .anywhere()
         .or_stale(),
-    changes("/milvus.proto.data.DataCoord/DropVirtualChannel", NODE),
-    changes("/milvus.proto.data.DataCoord/WatchChannels", WRITER),
-    changes("/milvus.proto.data.DataCoord/ReportDataNodeTtMsgs", NODE).brief(),
-    changes("/milvus.proto.data.DataCoord/UpdateChannelCheckpoint", NODE).brief(),
+    changes(
+        "/milvus.proto.data.DataCoord/DropVirtualChannel",
+        NODE,
+        ALLOWED,
+    ),
+    changes(
+        "/milvus.proto.data.DataCoord/WatchChannels",
+        WRITER,
+        ALLOWED,
+    ),
+    changes(
+        "/milvus.proto.data.DataCoord/ReportDataNodeTtMsgs",
+        NODE,
+        ALLOWED,
+    )
+    .brief(),
+    changes(
+        "/milvus.proto.data.DataCoord/UpdateChannelCheckpoint",
+        NODE,
+        ALLOWED,
+    )
+    .brief(),
     // Proxies pass it on for their users. It keeps all data nodes busy, and an operator wants to know who asked for that.
-    changes("/milvus.proto.data.DataCoord/ManualCompaction", WRITER)
-        .audited()
-        .post("/api/v1/compaction", "Compact a collection")
-        .needs(&["collection_id", "collection_name"])
-        .renamed(&[("compaction_plan_count", "plan_count")]),
+    changes(
+        "/milvus.proto.data.DataCoord/ManualCompaction",
+        WRITER,
+        ALLOWED,
+    )
+    .audited()
+    .post("/api/v1/compaction", "Compact a collection")
+    .needs(&["collection_id", "collection_name"])
+    .renamed(&[("compaction_plan_count", "plan_count")]),
     reads("/milvus.proto.data.DataCoord/GetCompactionState", READER)
         .anywhere()
         .get(
@@ -74,7 +113,11 @@ pub(super) static CALLS: &[Call] = &[
         READER,
     )
     .anywhere(),
-    changes("/milvus.proto.data.DataCoord/CreateIndex", WRITER),
+    changes(
+        "/milvus.proto.data.DataCoord/CreateIndex",
+        WRITER,
+        ThroughMilvus("use Milvus's create_index"),
+    ),
     // While a build is open, the leader alone knows what is in its way. It then answers all that tell of that.
     reads("/milvus.proto.data.DataCoord/DescribeIndex", READER)
         .anywhere()
@@ -89,9 +132,13 @@ pub(super) static CALLS: &[Call] = &[
         .or_stale(),
     reads("/milvus.proto.data.DataCoord/GetIndexBuildProgress", READER).anywhere(),
     // Proxies call it, and RootCoord when a collection is dropped. An index can be built again.
-    changes("/milvus.proto.data.DataCoord/DropIndex", WRITER),
+    changes(
+        "/milvus.proto.data.DataCoord/DropIndex",
+        WRITER,
+        ThroughMilvus("use Milvus's drop_index"),
+    ),
     reads("/milvus.proto.data.DataCoord/GcConfirm", READER).anywhere(),
-    changes("/milvus.proto.data.DataCoord/GcControl", OPERATOR),
+    changes("/milvus.proto.data.DataCoord/GcControl", OPERATOR, ALLOWED),
     reads("/milvus.proto.data.DataCoord/GetInsertBinlogPaths", READER)
         .anywhere()
         .or_stale(),
@@ -118,17 +165,38 @@ pub(super) static CALLS: &[Call] = &[
         .or_stale(),
     reads("/milvus.proto.data.DataCoord/GetFlushAllState", READER).anywhere(),
     // RootCoord passes bulk inserts on, and ends them; data nodes carry them out.
-    changes("/milvus.proto.data.DataCoord/Import", WRITER),
-    changes("/milvus.proto.data.DataCoord/UpdateSegmentStatistics", NODE),
-    changes("/milvus.proto.data.DataCoord/SaveImportSegment", NODE),
-    changes("/milvus.proto.data.DataCoord/UnsetIsImportingState", WRITER),
+    changes("/milvus.proto.data.DataCoord/Import", WRITER, ALLOWED),
+    changes(
+        "/milvus.proto.data.DataCoord/UpdateSegmentStatistics",
+        NODE,
+        ALLOWED,
+    ),
+    changes(
+        "/milvus.proto.data.DataCoord/SaveImportSegment",
+        NODE,
+        ALLOWED,
+    ),
+    changes(
+        "/milvus.proto.data.DataCoord/UnsetIsImportingState",
+        WRITER,
+        ALLOWED,
+    ),
     // No component of Milvus asks for these two but to take back a failed import, and rows are lost.
-    changes("/milvus.proto.data.DataCoord/SetSegmentState", OPERATOR),
-    changes("/milvus.proto.data.DataCoord/MarkSegmentsDropped", OPERATOR),
+    changes(
+        "/milvus.proto.data.DataCoord/SetSegmentState",
+        OPERATOR,
+        ALLOWED,
+    ),
+    changes(
+        "/milvus.proto.data.DataCoord/MarkSegmentsDropped",
+        OPERATOR,
+        ALLOWED,
+    ),
     // RootCoord passes on what users change of a collection.
     changes(
         "/milvus.proto.data.DataCoord/BroadcastAlteredCollection",
         WRITER,
+        ALLOWED,
     ),
     reads("/milvus.proto.data.DataCoord/CheckHealth", READER),
     reads("/milvus.proto.data.DataCoord/GetMetrics", READER),
@@ -139,15 +207,18 @@ pub(super) static CALLS: &[Call] = &[
     changes(
         "/quorate.collection.v1.Collections/CreateCollection",
         WRITER,
+        Rejected("use Milvus's create_collection"),
     ),
     // It can make rows expire.
     changes(
         "/quorate.collection.v1.Collections/AlterCollection",
         OPERATOR,
+        Rejected("set its collection.* properties with Milvus's alter_collection"),
     ),
     changes(
         "/quorate.collection.v1.Collections/DropCollection",
         OPERATOR,
+        Rejected("use Milvus's drop_collection"),
     )
     .delete(
         "/api/v1/collections/{name}",
@@ -164,8 +235,16 @@ pub(super) static CALLS: &[Call] = &[
         .anywhere()
         .or_stale()
         .get("/api/v1/collections", "All collections"),
-    changes("/quorate.collection.v1.Collections/CreatePartition", WRITER),
-    changes("/quorate.collection.v1.Collections/DropPartition", OPERATOR),
+    changes(
+        "/quorate.collection.v1.Collections/CreatePartition",
+        WRITER,
+        Rejected("use Milvus's create_partition"),
+    ),
+    changes(
+        "/quorate.collection.v1.Collections/DropPartition",
+        OPERATOR,
+        Rejected("use Milvus's drop_partition"),
+    ),
     reads("/quorate.collection.v1.Collections/ListDropped", READER)
         .or_stale()
         .get("/api/v1/dropped", "What was dropped and can be restored"),
@@ -175,6 +254,7 @@ pub(super) static CALLS: &[Call] = &[
     changes(
         "/quorate.collection.v1.Collections/RestoreCollection",
         OPERATOR,
+        Rejected(NO_RESTORE),
     )
     .post(
         "/api/v1/collections/{name}/restore",
@@ -183,6 +263,7 @@ pub(super) static CALLS: &[Call] = &[
     changes(
         "/quorate.collection.v1.Collections/RestorePartition",
         OPERATOR,
+        Rejected(NO_RESTORE),
     )
     .post(
         "/api/v1/partitions/{name}/restore",
@@ -190,29 +271,38 @@ pub(super) static CALLS: &[Call] = &[
     )
     .needs(&["collection_id"]),
     // As DropIndex.
-    changes("/quorate.collection.v1.Collections/RestoreIndex", WRITER)
-        .post(
-            "/api/v1/indexes/{name}/restore",
-            "Bring a dropped index back",
-        )
-        .needs(&["collection_id"]),
-    changes("/quorate.oracle.v1.Oracle/AllocId", WRITER_NODE).brief(),
-    changes("/quorate.oracle.v1.Oracle/AllocTimestamp", WRITER_NODE).brief(),
-    changes("/quorate.node.v1.Nodes/Register", NODE),
-    changes("/quorate.node.v1.Nodes/Heartbeat", NODE).brief(),
+    changes(
+        "/quorate.collection.v1.Collections/RestoreIndex",
+        WRITER,
+        Rejected("its indexes cannot be restored: use Milvus's create_index"),
+    )
+    .post(
+        "/api/v1/indexes/{name}/restore",
+        "Bring a dropped index back",
+    )
+    .needs(&["collection_id"]),
+    changes("/quorate.oracle.v1.Oracle/AllocId", WRITER_NODE, UNRELATED).brief(),
+    changes(
+        "/quorate.oracle.v1.Oracle/AllocTimestamp",
+        WRITER_NODE,
+        UNRELATED,
+    )
+    .brief(),
+    changes("/quorate.node.v1.Nodes/Register", NODE, UNRELATED),
+    changes("/quorate.node.v1.Nodes/Heartbeat", NODE, UNRELATED).brief(),
     reads("/quorate.node.v1.Nodes/GetCoverage", ANY_ROLE).anywhere(),
-    changes("/quorate.meta.v1.Meta/Put", WRITER).brief(),
+    changes("/quorate.meta.v1.Meta/Put", WRITER, UNRELATED).brief(),
     reads("/quorate.meta.v1.Meta/Get", READER)
         .anywhere()
         .brief(),
-    changes("/quorate.meta.v1.Meta/CompareAndSet", WRITER).brief(),
+    changes("/quorate.meta.v1.Meta/CompareAndSet", WRITER, UNRELATED).brief(),
     reads("/quorate.meta.v1.Meta/List", READER).anywhere(),
     reads("/quorate.handoff.v1.Handoff/Watch", READER).local(),
     reads("/quorate.admin.v1.Admin/Status", ANY_ROLE)
         .local()
         .get("/api/v1/status", "How this replica is")
         .renamed(&[("leader_client_address", "leader")]),
-    changes("/quorate.admin.v1.Admin/Init", OPERATOR).local(),
+    changes("/quorate.admin.v1.Admin/Init", OPERATOR, UNRELATED).local(),
     reads("/quorate.admin.v1.Admin/ListSegments", READER)
         .or_stale()
         .get("/api/v1/segments", "Segments"),
@@ -225,11 +315,11 @@ pub(super) static CALLS: &[Call] = &[
     reads("/quorate.admin.v1.Admin/ListNodes", READER)
         .or_stale()
         .get("/api/v1/nodes", "Data nodes"),
-    changes("/quorate.admin.v1.Admin/DrainNode", OPERATOR).post(
+    changes("/quorate.admin.v1.Admin/DrainNode", OPERATOR, ALLOWED).post(
         "/api/v1/nodes/{node_id}/drain",
         "Take all channels and jobs off a data node",
     ),
-    changes("/quorate.admin.v1.Admin/UndrainNode", OPERATOR).post(
+    changes("/quorate.admin.v1.Admin/UndrainNode", OPERATOR, ALLOWED).post(
         "/api/v1/nodes/{node_id}/undrain",
         "Let a drained data node work again",
     ),
@@ -250,38 +340,54 @@ pub(super) static CALLS: &[Call] = &[
     reads("/quorate.admin.v1.Admin/PlanGc", READER)
         .within(GC_TIMEOUT)
         .get("/api/v1/gc", "What garbage collection would do"),
-    changes("/quorate.admin.v1.Admin/RunGc", OPERATOR)
+    changes("/quorate.admin.v1.Admin/RunGc", OPERATOR, ALLOWED)
         .within(GC_TIMEOUT)
         .post("/api/v1/gc", "Collect garbage now"),
-    changes("/quorate.admin.v1.Admin/PauseGc", OPERATOR)
+    changes("/quorate.admin.v1.Admin/PauseGc", OPERATOR, ALLOWED)
         .post("/api/v1/gc/pause", "Pause garbage collection")
         .needs(&["seconds"]),
-    changes("/quorate.admin.v1.Admin/ResumeGc", OPERATOR)
+    changes("/quorate.admin.v1.Admin/ResumeGc", OPERATOR, ALLOWED)
         .post("/api/v1/gc/resume", "End a pause of garbage collection"),
-    changes("/quorate.admin.v1.Admin/AdoptStore", OPERATOR),
-    changes("/quorate.admin.v1.Admin/CountClockJump", OPERATOR),
-    changes("/quorate.admin.v1.Admin/TakeBackClockJump", OPERATOR),
-    changes("/quorate.admin.v1.Admin/AddMember", OPERATOR),
-    changes("/quorate.admin.v1.Admin/PromoteMember", OPERATOR),
-    changes("/quorate.admin.v1.Admin/RemoveMember", OPERATOR),
-    changes("/quorate.admin.v1.Admin/UpdateMember", OPERATOR),
-    changes("/quorate.admin.v1.Admin/FindMembers", OPERATOR).local(),
-    changes("/quorate.admin.v1.Admin/TransferLeader", OPERATOR)
-        .post("/api/v1/leader/transfer", "Hand leadership over"),
-    changes("/quorate.admin.v1.Admin/ReloadConfig", OPERATOR).local(),
+    changes("/quorate.admin.v1.Admin/AdoptStore", OPERATOR, ALLOWED),
+    changes(
+        "/quorate.admin.v1.Admin/CountClockJump",
+        OPERATOR,
+        UNRELATED,
+    ),
+    changes(
+        "/quorate.admin.v1.Admin/TakeBackClockJump",
+        OPERATOR,
+        UNRELATED,
+    ),
+    changes("/quorate.admin.v1.Admin/AddMember", OPERATOR, UNRELATED),
+    changes("/quorate.admin.v1.Admin/PromoteMember", OPERATOR, UNRELATED),
+    changes("/quorate.admin.v1.Admin/RemoveMember", OPERATOR, UNRELATED),
+    changes("/quorate.admin.v1.Admin/UpdateMember", OPERATOR, UNRELATED),
+    changes("/quorate.admin.v1.Admin/FindMembers", OPERATOR, UNRELATED).local(),
+    changes(
+        "/quorate.admin.v1.Admin/TransferLeader",
+        OPERATOR,
+        UNRELATED,
+    )
+    .post("/api/v1/leader/transfer", "Hand leadership over"),
+    changes("/quorate.admin.v1.Admin/ReloadConfig", OPERATOR, UNRELATED).local(),
     // Only operators may, because it is expensive: every replica hashes its state.
-    changes("/quorate.admin.v1.Admin/MarkCheck", OPERATOR).not_audited(),
+    changes("/quorate.admin.v1.Admin/MarkCheck", OPERATOR, UNRELATED).not_audited(),
     reads("/quorate.admin.v1.Admin/GetCheck", READER).local(),
     // The caller may have to wait for a disk, or for another service, between two pieces.
-    changes("/quorate.admin.v1.Admin/SaveSnapshot", OPERATOR)
+    changes("/quorate.admin.v1.Admin/SaveSnapshot", OPERATOR, UNRELATED)
         .local()
         .slow_caller(),
-    changes("/quorate.admin.v1.Admin/BeginEtcdImport", OPERATOR),
+    changes(
+        "/quorate.admin.v1.Admin/BeginEtcdImport",
+        OPERATOR,
+        UNRELATED,
+    ),
     // Thousands follow a BeginEtcdImport, which is audited.
-    changes("/quorate.admin.v1.Admin/ImportEtcd", OPERATOR).not_audited(),
-    changes("/quorate.admin.v1.Admin/MoveMilvus", OPERATOR).within(MOVE_TIMEOUT),
-    changes("/quorate.admin.v1.Admin/CreateToken", OPERATOR),
-    changes("/quorate.admin.v1.Admin/RevokeToken", OPERATOR),
+    changes("/quorate.admin.v1.Admin/ImportEtcd", OPERATOR, UNRELATED).not_audited(),
+    changes("/quorate.admin.v1.Admin/MoveMilvus", OPERATOR, ALLOWED).within(MOVE_TIMEOUT),
+    changes("/quorate.admin.v1.Admin/CreateToken", OPERATOR, UNRELATED),
+    changes("/quorate.admin.v1.Admin/RevokeToken", OPERATOR, UNRELATED),
     reads("/quorate.admin.v1.Admin/ListTokens", OPERATOR).or_stale(),
     reads("/quorate.admin.v1.Admin/ListAudit", OPERATOR)
         .or_stale()
@@ -323,34 +429,34 @@ pub(super) static CALLS: &[Call] = &[
         .within_bounds()
         .local()
         .gateway(&["kv/range"]),
-    changes("/etcdserverpb.KV/Put", WRITER)
+    changes("/etcdserverpb.KV/Put", WRITER, UNRELATED)
         .within_bounds()
         .brief()
         .gateway(&["kv/put"]),
-    changes("/etcdserverpb.KV/DeleteRange", WRITER)
+    changes("/etcdserverpb.KV/DeleteRange", WRITER, UNRELATED)
         .within_bounds()
         .gateway(&["kv/deleterange"]),
     // Either branch may write.
-    changes("/etcdserverpb.KV/Txn", WRITER)
+    changes("/etcdserverpb.KV/Txn", WRITER, UNRELATED)
         .within_bounds()
         .gateway(&["kv/txn"]),
     // Kubernetes does it every five minutes.
-    changes("/etcdserverpb.KV/Compact", WRITER)
+    changes("/etcdserverpb.KV/Compact", WRITER, UNRELATED)
         .within_bounds()
         .gateway(&["kv/compaction"]),
     reads("/etcdserverpb.Watch/Watch", READER)
         .within_bounds()
         .local()
         .gateway(&["watch"]),
-    changes("/etcdserverpb.Lease/LeaseGrant", WRITER)
+    changes("/etcdserverpb.Lease/LeaseGrant", WRITER, UNRELATED)
         .within_bounds()
         .brief()
         .gateway(&["lease/grant"]),
-    changes("/etcdserverpb.Lease/LeaseRevoke", WRITER)
+    changes("/etcdserverpb.Lease/LeaseRevoke", WRITER, UNRELATED)
         .within_bounds()
         .gateway(&["lease/revoke", "kv/lease/revoke"]),
     // The replica that gets it asks the leader for each renewal.
-    changes("/etcdserverpb.Lease/LeaseKeepAlive", WRITER)
+    changes("/etcdserverpb.Lease/LeaseKeepAlive", WRITER, UNRELATED)
         .within_bounds()
         .local()
         .gateway(&["lease/keepalive"]),
@@ -359,25 +465,25 @@ pub(super) static CALLS: &[Call] = &[
         .gateway(&["lease/timetolive", "kv/lease/timetolive"]),
     reads("/etcdserverpb.Lease/LeaseLeases", READER).gateway(&["lease/leases", "kv/lease/leases"]),
     // The replica that gets these two waits with the caller. The leader makes their changes.
-    changes("/v3lockpb.Lock/Lock", WRITER)
+    changes("/v3lockpb.Lock/Lock", WRITER, UNRELATED)
         .within_bounds()
         .local()
         .waiting()
         .gateway(&["lock/lock"]),
-    changes("/v3electionpb.Election/Campaign", WRITER)
+    changes("/v3electionpb.Election/Campaign", WRITER, UNRELATED)
         .within_bounds()
         .local()
         .waiting()
         .gateway(&["election/campaign"]),
-    changes("/v3lockpb.Lock/Unlock", WRITER)
+    changes("/v3lockpb.Lock/Unlock", WRITER, UNRELATED)
         .within_bounds()
         .brief()
         .gateway(&["lock/unlock"]),
-    changes("/v3electionpb.Election/Proclaim", WRITER)
+    changes("/v3electionpb.Election/Proclaim", WRITER, UNRELATED)
         .within_bounds()
         .brief()
         .gateway(&["election/proclaim"]),
-    changes("/v3electionpb.Election/Resign", WRITER)
+    changes("/v3electionpb.Election/Resign", WRITER, UNRELATED)
         .within_bounds()
         .brief()
         .gateway(&["election/resign"]),
@@ -417,7 +523,7 @@ pub(super) static CALLS: &[Call] = &[
         .local()
         .slow_caller()
         .gateway(&["maintenance/snapshot"]),
-    changes("/etcdserverpb.Maintenance/MoveLeader", OPERATOR)
+    changes("/etcdserverpb.Maintenance/MoveLeader", OPERATOR, UNRELATED)
         .gateway(&["maintenance/transfer-leadership"]),
     // These only say which command of Quorate's to use.
     reads("/etcdserverpb.Cluster/MemberAdd", ANY_ROLE)
@@ -436,48 +542,91 @@ pub(super) static CALLS: &[Call] = &[
         .local()
         .gateway(&["maintenance/downgrade"]),
     // Each call that it brings is checked like one that comes alone.
-    changes("/quorate.peer.v1.Relay/Forward", EVERYBODY),
+    changes("/quorate.peer.v1.Relay/Forward", EVERYBODY, UNRELATED),
     // The peers' port.
-    changes("/quorate.peer.v1.Peer/Call", REPLICAS),
-    changes("/quorate.peer.v1.Peer/Append", REPLICAS),
-    changes("/quorate.peer.v1.Peer/InstallSnapshot", REPLICAS),
+    changes("/quorate.peer.v1.Peer/Call", REPLICAS, UNRELATED),
+    changes("/quorate.peer.v1.Peer/Append", REPLICAS, UNRELATED),
+    changes("/quorate.peer.v1.Peer/InstallSnapshot", REPLICAS, UNRELATED),
     reads("/quorate.peer.v1.Peer/SnapshotProgress", REPLICAS),
-    changes("/quorate.peer.v1.Peer/Hello", REPLICAS),
-    changes("/quorate.peer.v1.Peer/Join", REPLICAS),
+    changes("/quorate.peer.v1.Peer/Hello", REPLICAS, UNRELATED),
+    changes("/quorate.peer.v1.Peer/Join", REPLICAS, UNRELATED),
     reads("/quorate.peer.v1.Peer/Standing", REPLICAS),
     reads("/quorate.peer.v1.Peer/Health", REPLICAS),
-    changes("/quorate.peer.v1.Peer/Record", REPLICAS),
+    changes("/quorate.peer.v1.Peer/Record", REPLICAS, UNRELATED),
     reads("/quorate.peer.v1.Peer/ReadIndex", REPLICAS),
-    changes("/quorate.peer.v1.Peer/RenewLease", REPLICAS),
+    changes("/quorate.peer.v1.Peer/RenewLease", REPLICAS, UNRELATED),
     // Data nodes' ports.
     reads("/milvus.proto.data.DataNode/GetComponentStates", REPLICAS),
-    changes("/milvus.proto.data.DataNode/FlushSegments", REPLICAS),
-    changes("/milvus.proto.data.DataNode/FlushChannels", REPLICAS),
-    changes("/milvus.proto.data.DataNode/Import", REPLICAS),
-    changes("/milvus.proto.data.DataNode/AddImportSegment", REPLICAS),
+    changes(
+        "/milvus.proto.data.DataNode/FlushSegments",
+        REPLICAS,
+        ALLOWED,
+    ),
+    changes(
+        "/milvus.proto.data.DataNode/FlushChannels",
+        REPLICAS,
+        ALLOWED,
+    ),
+    changes("/milvus.proto.data.DataNode/Import", REPLICAS, ALLOWED),
+    changes(
+        "/milvus.proto.data.DataNode/AddImportSegment",
+        REPLICAS,
+        ALLOWED,
+    ),
     changes(
         "/milvus.proto.data.DataNode/NotifyChannelOperation",
         REPLICAS,
+        ALLOWED,
     ),
     reads(
         "/milvus.proto.data.DataNode/CheckChannelOperationProgress",
         REPLICAS,
     ),
-    changes("/milvus.proto.data.DataNode/CompactionV2", REPLICAS),
+    changes(
+        "/milvus.proto.data.DataNode/CompactionV2",
+        REPLICAS,
+        ALLOWED,
+    ),
     reads("/milvus.proto.data.DataNode/GetCompactionState", REPLICAS),
-    changes("/milvus.proto.data.DataNode/DropCompactionPlan", REPLICAS),
+    changes(
+        "/milvus.proto.data.DataNode/DropCompactionPlan",
+        REPLICAS,
+        ALLOWED,
+    ),
     reads("/milvus.proto.index.IndexNode/GetComponentStates", REPLICAS),
-    changes("/milvus.proto.index.IndexNode/CreateJob", REPLICAS),
+    changes("/milvus.proto.index.IndexNode/CreateJob", REPLICAS, ALLOWED),
     reads("/milvus.proto.index.IndexNode/QueryJobs", REPLICAS),
-    changes("/milvus.proto.index.IndexNode/DropJobs", REPLICAS),
-    changes("/milvus.proto.index.IndexNode/CreateJobV2", REPLICAS),
+    changes("/milvus.proto.index.IndexNode/DropJobs", REPLICAS, ALLOWED),
+    changes(
+        "/milvus.proto.index.IndexNode/CreateJobV2",
+        REPLICAS,
+        ALLOWED,
+    ),
     reads("/milvus.proto.index.IndexNode/QueryJobsV2", REPLICAS),
-    changes("/milvus.proto.index.IndexNode/DropJobsV2", REPLICAS),
-    changes("/quorate.node.v1.Rows/Insert", WRITER).local(),
-    changes("/quorate.node.v1.Rows/Delete", WRITER).local(),
-    changes("/quorate.node.v1.Rows/Sync", WRITER).local(),
+    changes(
+        "/milvus.proto.index.IndexNode/DropJobsV2",
+        REPLICAS,
+        ALLOWED,
+    ),
+    changes(
+        "/quorate.node.v1.Rows/Insert",
+        WRITER,
+        ThroughMilvus("use Milvus's insert"),
+    )
+    .local(),
+    changes(
+        "/quorate.node.v1.Rows/Delete",
+        WRITER,
+        ThroughMilvus("use Milvus's delete"),
+    )
+    .local(),
+    changes("/quorate.node.v1.Rows/Sync", WRITER, UNRELATED).local(),
     // The port of a Milvus's RootCoord.
-    changes("/milvus.proto.rootcoord.RootCoord/AllocTimestamp", REPLICAS),
+    changes(
+        "/milvus.proto.rootcoord.RootCoord/AllocTimestamp",
+        REPLICAS,
+        UNRELATED,
+    ),
     reads(
         "/milvus.proto.rootcoord.RootCoord/DescribeCollectionInternal",
         REPLICAS,
@@ -535,8 +684,8 @@ pub(crate) const MISSING_SERVICES: [MissingService; 1] = [MissingService {
 
 /// A method of such a service, or a missing method of a service that exists. Callers of any role are told that it is
 /// not implemented, as clients of Milvus and etcd expect.
-pub(super) static MISSING: Call = changes("", ANY_ROLE).within_bounds().local();
+pub(super) static MISSING: Call = changes("", ANY_ROLE, UNRELATED).within_bounds().local();
 /// A path that nobody serves.
-pub(super) static UNKNOWN: Call = changes("", OPERATOR).local().not_audited();
+pub(super) static UNKNOWN: Call = changes("", OPERATOR, UNRELATED).local().not_audited();
 /// The same, asked for by an HTTP method that changes nothing.
 pub(super) static UNKNOWN_PAGE: Call = reads("", OPERATOR).local();

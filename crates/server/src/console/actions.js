@@ -53,7 +53,7 @@ export const forCollection = collection =>
     ' ',
     button('POST /api/v1/compaction', 'Compact …', () => compact(collection)),
     ' ',
-    button('DELETE /api/v1/collections/{name}', 'Drop …', () => drop(collection), 'danger'),
+    !collection.owned_by_milvus && button('DELETE /api/v1/collections/{name}', 'Drop …', () => drop(collection), 'danger'),
   );
 
 const ROUTES = { collection: 'collections', partition: 'partitions', index: 'indexes' };

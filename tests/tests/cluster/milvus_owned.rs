@@ -6,8 +6,8 @@ use quorate_rpc::Call;
 use quorate_rpc::calls::OnMilvus;
 use quorate_tests::cluster::{Cluster, Options, call_raw, curl};
 
-use crate::milvus_mode::{COLLECTION, restart_with};
-use crate::milvus_move::{rejected, stored, taken_over};
+use crate::milvus_mode::{COLLECTION, Milvus, restart_with};
+use crate::milvus_move::{move_all, rejected, stored, taken_over};
 
 async fn assert_intact(cluster: &Cluster) {
     let shown = cluster.json(&["collections", "show", "docs"]).await;
@@ -114,4 +114,30 @@ async fn every_request_that_the_table_rejects_is_rejected() {
     }
     assert!(sent >= 8, "{sent}");
     assert_intact(&cluster).await;
+}
+
+#[tokio::test]
+async fn the_keys_of_a_datacoord_are_not_copied_to_another_store() {
+    let (cluster, _) = taken_over(Options::new(1, 0), &stored()).await;
+    let other = Cluster::start(Options::new(1, 0)).await;
+    let to = format!(
+        "migrate etcd --until-equal --to {}",
+        other.etcd_endpoints()[0]
+    );
+    let from = format!(
+        "migrate etcd --until-equal --from {}",
+        cluster.etcd_endpoints()[0]
+    );
+    for (at, command) in [(&cluster, &to), (&other, &from)] {
+        let error = rejected(at, command).await;
+        assert!(error.contains("migrate milvus --back"), "{error}");
+    }
+    let copy = Milvus::at(&other, 0);
+    assert_eq!(copy.keys().await.unwrap().len(), 0);
+
+    move_all(&cluster, true).await;
+    cluster.json(&to.split(' ').collect::<Vec<_>>()).await;
+    let keys = copy.keys().await.unwrap();
+    assert!(keys.keys().any(|key| key.starts_with("datacoord-meta/s/")));
+    assert!(!keys.contains_key("session/datacoord"));
 }

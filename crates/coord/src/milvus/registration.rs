@@ -11,7 +11,7 @@ use serde_json::json;
 use super::keys::{MilvusKeys, SessionValue};
 
 /// The lease of the keys that this cluster writes. It marks them as ours, and they go with it.
-pub(crate) const LEASE: i64 = 0x7175_6f72_6174_6500;
+pub const LEASE: i64 = 0x7175_6f72_6174_6500;
 /// Its length. No leader renews it: the keys stay until a leader revokes it.
 pub(crate) const LEASE_SECONDS: i64 = 9_000_000_000;
 

@@ -1,6 +1,7 @@
 //! `quorate migrate`: moves what programs keep in another store into this cluster, and back.
 
 mod changes;
+mod datacoord;
 mod file;
 mod milvus;
 mod mirror;
@@ -141,6 +142,7 @@ async fn copy(context: &Context, args: Args) -> Result<CommandAnswer, CliError> 
         )));
     }
     let (mirror, endpoints) = if args.to.is_empty() {
+        datacoord::check_source(&etcd).await?;
         begin(&leader, given.join(","), theirs.revision).await?;
         let target = MigrationTarget::Cluster {
             store: cluster,
@@ -148,6 +150,8 @@ async fn copy(context: &Context, args: Args) -> Result<CommandAnswer, CliError> 
         };
         (Mirror::new(etcd, target), endpoints)
     } else {
+        datacoord::check_source(&cluster).await?;
+        datacoord::check_collections(&leader).await?;
         if their_keys > 0 && !args.replace {
             let problem = format!("the etcd has {their_keys} keys");
             return Err(CliError::failed(anyhow::Error::msg(problem)).hint(
@@ -194,6 +198,7 @@ async fn from_file(
     let opened = tokio::task::spawn_blocking(move || EtcdFile::open(&path)).await;
     let opened = opened.map_err(io::Error::other).and_then(|opened| opened);
     let mut file = opened.map_err(|error| CliError::from(error).context(name.clone()))?;
+    datacoord::check_leases(&file.leases)?;
     begin(&leader, name, file.revision).await?;
     let target = MigrationTarget::Cluster {
         store: cluster,

@@ -111,6 +111,8 @@ impl Mirror {
                 continue;
             }
             let leases = self.source.leases().await.map_err(refused)?;
+            // A takeover may have happened during the copy.
+            super::datacoord::check_leases(&leases)?;
             let (head, _) = self.source.head().await.map_err(refused)?;
             if head.revision == revision {
                 let equal = Equal {

@@ -143,7 +143,7 @@ impl MigrationStore {
     }
 
     /// None for a lease that has just expired.
-    async fn granted(&self, id: i64) -> Result<Option<LeaseGrantRequest>, Status> {
+    pub(super) async fn granted(&self, id: i64) -> Result<Option<LeaseGrantRequest>, Status> {
         let ask = |member| async move {
             let request = LeaseTimeToLiveRequest { id, keys: false };
             LeaseClient::new(member).lease_time_to_live(request).await

@@ -20,6 +20,7 @@ mod ownership;
 mod prefix_copy;
 mod properties;
 mod registration;
+mod release;
 pub(crate) mod root_coord;
 pub(crate) mod session;
 mod settings;

@@ -36,6 +36,7 @@ mod milvus_methods;
 mod milvus_mode;
 mod milvus_move;
 mod milvus_owned;
+mod milvus_releases;
 mod moves;
 mod odd_inputs;
 mod odd_requests;

@@ -94,6 +94,18 @@ pub(super) fn stored() -> Vec<(String, Vec<u8>)> {
     keys
 }
 
+/// The key of one of the collection's segments in a table.
+pub(super) fn key_of(table: &str, segment: i64) -> String {
+    format!("{table}/{COLLECTION}/{PARTITION}/{segment}")
+}
+
+/// The segment in [`stored`].
+pub(super) fn stored_segment() -> SegmentInfo {
+    let key = key_of("datacoord-meta/s", SEGMENT);
+    let (_, value) = stored().into_iter().find(|(name, _)| *name == key).unwrap();
+    SegmentInfo::decode(&value[..]).unwrap()
+}
+
 /// Moves the metadata, call by call, and returns what was done at the end.
 pub(super) async fn move_all(cluster: &Cluster, back: bool) -> MilvusMoveProgress {
     let mut progress = None;

@@ -35,7 +35,7 @@ pub(crate) fn decode<M: Message + Default>(value: &[u8]) -> Result<M, String> {
     let message = M::decode(value).map_err(|error| format!("it cannot be read: {error}"))?;
     match message.encoded_len() == value.len() {
         true => Ok(message),
-        false => Err("it has fields that this release does not know".to_owned()),
+        false => Err("it has fields that this release does not know, so a Milvus release after 2.3.5 wrote it".to_owned()),
     }
 }
 

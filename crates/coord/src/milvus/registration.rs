@@ -9,6 +9,7 @@ use quorate_etcd::api::{Compare, PutRequest, RequestOp, TxnRequest};
 use serde_json::json;
 
 use super::keys::{MilvusKeys, SessionValue};
+use super::release::SUPPORTED;
 
 /// The lease of the keys that this cluster writes. It marks them as ours, and they go with it.
 pub const LEASE: i64 = 0x7175_6f72_6174_6500;
@@ -17,8 +18,6 @@ pub(crate) const LEASE_SECONDS: i64 = 9_000_000_000;
 
 /// The coordinators that this cluster is.
 const ROLES: [&str; 2] = ["datacoord", "indexcoord"];
-/// The release of Milvus whose calls are served.
-const VERSION: &str = "2.3.5";
 /// The key with the next ServerID.
 const NEXT_ID: &str = "id";
 
@@ -73,7 +72,7 @@ pub(crate) fn register(keys: &MilvusKeys, found: &[KeyValue], address: &str) -> 
     let value = |role: &str| {
         json!({
             "ServerID": id, "ServerName": role, "Address": address, "Exclusive": true, "TriggerKill": true,
-            "Version": VERSION, "IndexEngineVersion": {}, "LeaseID": LEASE, "HostName": "quorate",
+            "Version": SUPPORTED, "IndexEngineVersion": {}, "LeaseID": LEASE, "HostName": "quorate",
         })
         .to_string()
     };

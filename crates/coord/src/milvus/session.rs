@@ -13,6 +13,7 @@ use quorate_meta::plan::import::abandoned;
 use quorate_meta::{State, feature, pb};
 use tokio::time::Instant;
 
+use super::release::OtherRelease;
 use crate::alarm::Alarm;
 use crate::coordinator::Coordinator;
 use crate::leader::Scope;
@@ -42,6 +43,8 @@ struct ServedMilvus {
     sessions: PrefixCopy,
     /// Its running data nodes and index nodes, by `sessions`.
     nodes: Vec<NodeSession>,
+    /// A process of an unsupported release, by `sessions`.
+    other_release: Option<OtherRelease>,
     watches: PrefixCopy,
     /// When `watches` were last compared with the channels; none if some keys are left to delete.
     checked: Option<Instant>,
@@ -54,6 +57,7 @@ impl ServedMilvus {
             since: Instant::now(),
             sessions: PrefixCopy::new(coordinator, keys.session(""), false),
             nodes: Vec::new(),
+            other_release: None,
             watches: PrefixCopy::new(coordinator, keys.watches(), true),
             checked: None,
             root_path,
@@ -128,7 +132,14 @@ async fn serve(
     }
     if milvus.sessions.refresh(coordinator).await? {
         milvus.nodes = running_nodes(&milvus.keys, milvus.sessions.keys());
+        milvus.other_release = OtherRelease::among(&milvus.keys, milvus.sessions.keys());
     }
+    let unsupported = milvus.other_release.as_ref();
+    let unsupported = unsupported.map(|other| other.alarm(has_collections(&coordinator.state())));
+    let is_incompatible = milvus
+        .other_release
+        .as_ref()
+        .is_some_and(OtherRelease::is_incompatible);
     let sessions = milvus.sessions.keys();
     let Some((_, leader)) = coordinator.consensus().leader() else {
         return Ok(None);
@@ -137,6 +148,9 @@ async fn serve(
         Registration::Current => {}
         Registration::Taken(address) => {
             nodes::remove_all(coordinator, scope).await?;
+            if is_incompatible && !has_collections(&coordinator.state()) {
+                return Ok(unsupported);
+            }
             let has_none = !has_collections(&coordinator.state());
             if has_none && has_metadata(coordinator, &milvus.keys).await? {
                 return Ok(Some(format!(
@@ -145,6 +159,10 @@ async fn serve(
                 )));
             }
             return Ok(Some(taken(&coordinator.state(), &address)));
+        }
+        // The session keys would keep its own coordinator from starting.
+        Registration::Write(_) if is_incompatible && !is_registered(sessions) => {
+            return Ok(unsupported);
         }
         Registration::Write(txn) => {
             if !is_registered(sessions)
@@ -169,7 +187,7 @@ async fn serve(
     }
     // A Milvus without nodes does not run.
     let problem = scope.root_clock.problem(scope.clock.stamp());
-    Ok(problem.filter(|_| !milvus.nodes.is_empty()))
+    Ok(unsupported.or(problem.filter(|_| !milvus.nodes.is_empty())))
 }
 
 /// The alarm about another DataCoord. Its garbage collection knows none of the files of collections that are here.

@@ -13,9 +13,10 @@ use quorate_rpc::proto::milvus::schema::{CollectionSchema, FieldSchema};
 
 use crate::coordinator::Coordinator;
 use crate::error::Result;
+use crate::milvus::release::{LATER_TABLES, release_of_table, written_by};
 use crate::milvus::{
-    CollectionInfo, FieldIndex, MilvusKeys, PartitionInfo, decode, keys_below, keys_between, table,
-    taken_index,
+    CollectionInfo, FieldIndex, MilvusKeys, PartitionInfo, decode, keys_below, keys_between,
+    names_below, table, taken_index,
 };
 use crate::wire::from_position;
 
@@ -128,8 +129,24 @@ impl Catalog {
         }
         found.read_own(coordinator, keys, now).await?;
         for name in unknown_names(coordinator, keys).await? {
-            let problem = "this release does not know such keys, so what they say would be lost";
+            let table = keys
+                .rest(table::OWN_ROOT, name.as_bytes())
+                .and_then(|rest| rest.split('/').next());
+            let problem = match table.and_then(release_of_table) {
+                Some(release) => written_by(release, "2.3.5 has no such table"),
+                None => "this release does not know such keys, so what they say would be lost"
+                    .to_owned(),
+            };
             found.damaged.push(format!("{name}: {problem}"));
+        }
+        for (table, release) in LATER_TABLES {
+            if !names_below(coordinator, keys.below(table), (0, 1))
+                .await?
+                .is_empty()
+            {
+                let problem = written_by(release, "2.3.5 has no such table");
+                found.damaged.push(format!("{table}: {problem}"));
+            }
         }
         Ok(found)
     }

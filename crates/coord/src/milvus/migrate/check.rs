@@ -12,6 +12,7 @@ use quorate_rpc::proto::quorate::admin::MilvusMoveStep;
 use super::catalog::{Catalog, told};
 use super::{Mover, refused};
 use crate::error::{CoordError, Result};
+use crate::milvus::release::{OtherRelease, check_segment};
 use crate::milvus::{
     Registration, SegmentKeys, find_strangers, found_by, is_registered, keys_below, register,
     table, taken_segment, unregister,
@@ -53,6 +54,9 @@ impl Mover<'_> {
             }
             self.go_to(MilvusMoveStep::Done);
             return Ok(());
+        }
+        if let Some(other) = OtherRelease::among(&self.keys, &sessions) {
+            return refused(format!("{}; nothing was changed", other.problem()));
         }
         if let Some(strangers) = find_strangers(self.coordinator).await? {
             return refused(strangers);
@@ -179,7 +183,17 @@ impl Mover<'_> {
         name: &str,
         mut keys: SegmentKeys,
     ) -> Verdict {
+        if let Err(problem) = check_segment(&keys) {
+            return Verdict::Obstacle(problem);
+        }
         let segment = &keys.segment;
+        if !(segment.binlogs.is_empty()
+            && segment.statslogs.is_empty()
+            && segment.deltalogs.is_empty())
+        {
+            let problem = "it lists its binlogs itself, as Milvus 2.1 did; compact its collection in Milvus first";
+            return Verdict::Obstacle(problem.to_owned());
+        }
         let is_dropped = segment.state == SegmentState::Dropped as i32;
         let has_files = !(keys.insert_logs.is_empty()
             && keys.stats_logs.is_empty()

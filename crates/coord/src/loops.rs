@@ -57,6 +57,7 @@ pub(crate) fn add_all(coordinator: &Arc<Coordinator>, scope: &Arc<Scope>, loops:
     add_settled!("analysis", jobs::analyze::run);
     add!("row-hashes", checks::run);
     add!("milvus", milvus::session::run);
+    add_settled!("deltalog-copies", milvus::deltalogs::sweep);
     add!("root-coord", milvus::root_coord::follow::run);
     if let Some(interval) = coordinator.settings().snapshot.schedule {
         add!("snapshots", move |coordinator, scope| {

@@ -8,6 +8,7 @@
 //! - `migrate.rs`: takes over the metadata of Milvus's own DataCoord, and hands it back.
 
 mod calls;
+pub(crate) mod deltalogs;
 mod from_keys;
 pub(crate) mod import;
 mod keys;

@@ -32,6 +32,7 @@ mod indexes;
 mod leaderless;
 mod lost_lines;
 mod members;
+mod milvus_compaction;
 mod milvus_methods;
 mod milvus_mode;
 mod milvus_move;

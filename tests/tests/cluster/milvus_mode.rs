@@ -100,12 +100,12 @@ impl Milvus {
     }
 
     /// Starts a part with these answers, and writes its session. Returns its address.
-    pub(super) async fn start_part(
+    pub(super) async fn start_part<S: Send + 'static>(
         &self,
         name: &str,
         server_id: i64,
         lease: i64,
-        answers: FakeServer<()>,
+        answers: FakeServer<S>,
     ) -> String {
         let address = answers.start().await.to_string();
         let session = json!({

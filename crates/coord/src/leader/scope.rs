@@ -101,6 +101,8 @@ pub struct Scope {
     pub milvus_step: tokio::sync::Mutex<()>,
     /// Whether such a move is under way; loops that would change the metadata wait for its end.
     pub moves_milvus: watch::Sender<bool>,
+    /// Wakes the sweep that copies deltalogs to the segments of Milvus.
+    pub(crate) uncopied_deltalogs: tokio::sync::Notify,
     node_lease: Duration,
     consensus: Consensus,
 }
@@ -140,6 +142,7 @@ impl Scope {
             lease_clock,
             milvus_step: tokio::sync::Mutex::default(),
             moves_milvus: watch::Sender::new(moves_milvus),
+            uncopied_deltalogs: tokio::sync::Notify::new(),
             node_lease: policy.node_lease,
             epoch,
             consensus,

@@ -55,6 +55,14 @@ pub(crate) fn command(
     }))
 }
 
+/// The ids of the deltalogs in a save.
+pub(crate) fn log_ids(request: &SaveBinlogPathsRequest) -> Vec<i64> {
+    let logs = request.deltalogs.iter().flat_map(|field| &field.binlogs);
+    let ids =
+        logs.map(|log| LogPath::parse(&log.log_path).map_or(log.log_id, |path| path.log_id()));
+    ids.collect()
+}
+
 /// The files of a segment as a save names them: without paths that follow from its ids. Deletes for it that came before
 /// it was known have such a path, and may be saved again.
 pub(crate) fn as_saved(segment: &Segment, mut files: Vec<pb::BinlogRef>) -> Vec<pb::BinlogRef> {

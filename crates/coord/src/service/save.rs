@@ -49,6 +49,10 @@ impl Coordinator {
             };
             match saved {
                 Ok(_) => {
+                    if self.settings().mode.is_milvus() {
+                        self.copy_to_heirs(&scope, &late_deletes::log_ids(&request))
+                            .await;
+                    }
                     if request.flushed {
                         scope.flushes.saved(SegmentId(request.segment_id));
                     }

@@ -221,6 +221,11 @@ impl State {
         self.lineage.carried.get(&log_id)
     }
 
+    /// All such deltalogs.
+    pub fn carried_rows(&self) -> impl Iterator<Item = &pb::CarriedRow> {
+        self.lineage.carried.values()
+    }
+
     /// The latest end of all pauses of garbage collection that apply to a collection at `now`.
     pub fn gc_pause(&self, collection: CollectionId, now: Ts) -> Option<Ts> {
         self.gc_pauses

@@ -8,6 +8,7 @@ use quorate_objects::LogPath;
 
 use super::{Gc, GcTotals};
 use crate::error::Result;
+use crate::milvus::deltalogs::Misplaced;
 
 /// Condemned segments read at a time.
 const BATCH: usize = 1000;
@@ -67,7 +68,7 @@ async fn delete_one(gc: &Gc<'_>, id: SegmentId, now: Ts, done: &mut GcTotals) ->
         let Some(segment) = state.segment(id) else {
             return Ok(false);
         };
-        let paths: Vec<String> = files
+        let mut paths: Vec<String> = files
             .iter()
             .filter(|file| !is_held_elsewhere(&state, gc, id, file, now))
             .filter_map(|file| match file.path.as_str() {
@@ -86,6 +87,10 @@ async fn delete_one(gc: &Gc<'_>, id: SegmentId, now: Ts, done: &mut GcTotals) ->
                 }
             })
             .collect();
+        if gc.coordinator.settings().mode.is_milvus() {
+            let copies = files.iter().filter_map(|file| Misplaced::of(segment, file));
+            paths.extend(copies.map(|copy| copy.to));
+        }
         let builds: Vec<i64> = state.builds_of(id).map(|build| build.id).collect();
         (paths, builds)
     };

@@ -27,6 +27,7 @@ use tokio::time::Instant;
 
 use super::{FORGET_SLICE, JobKind, JobLimits, JobRefusal, JobRow, JobStanding};
 use crate::coordinator::Coordinator;
+use crate::error::CoordError;
 use crate::leader::Scope;
 use crate::metrics;
 use crate::outbound::{NodeError, base_for, registered_endpoint};
@@ -170,6 +171,15 @@ impl JobKind for CompactionJobs {
         note: Option<&plan::Read>,
     ) -> Result<Command, JobRefusal> {
         finish::command(&self.coordinator, row, made, note).map(Command::FinishCompaction)
+    }
+
+    async fn prepare(&self, row: &Compaction, finish: &Command) -> Result<(), CoordError> {
+        match finish {
+            Command::FinishCompaction(finish) => {
+                self.coordinator.copy_to_outputs(&row.plan, finish).await
+            }
+            _ => Ok(()),
+        }
     }
 
     fn finished(&self, row: &Compaction) {

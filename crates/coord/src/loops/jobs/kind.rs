@@ -163,6 +163,14 @@ pub(crate) trait JobKind: Send + Sync {
         note: Option<&Self::Note>,
     ) -> Result<Command, JobRefusal>;
 
+    /// Called before that command is proposed.
+    ///
+    /// # Errors
+    /// It has to wait for the next round.
+    async fn prepare(&self, _row: &Self::Row, _finish: &Command) -> Result<(), CoordError> {
+        Ok(())
+    }
+
     /// Called when a result is in the state.
     fn finished(&self, _row: &Self::Row) {}
 

@@ -146,6 +146,11 @@ impl<L: JobLeader, K: JobKind> Jobs<L, K> {
                     return self.fail(row, &reason).await;
                 }
             };
+            if let Err(error) = self.kind.prepare(row, &command).await {
+                tracing::warn!(id, %error, "{} not finished yet", K::NAME);
+                self.leader.orders().set_problem(K::order(id), error);
+                return;
+            }
             match self.leader.propose(command).await {
                 Ok(()) => {
                     tracing::info!(id, node = node.0, "{} finished", K::NAME);

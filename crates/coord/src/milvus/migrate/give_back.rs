@@ -6,21 +6,19 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use futures::future::try_join_all;
 use prost::Message;
 use quorate_etcd::api::{RequestOp, TxnRequest};
 use quorate_etcd::log::command::Command as Change;
 use quorate_meta::model::channel::{Owner, WatchState, belongs_to_root_coord};
 use quorate_meta::model::{Channel, Segment, SegmentState};
 use quorate_meta::pb::{self, MilvusMove};
-use quorate_meta::validation::path::log_path;
 use quorate_meta::{CollectionId, DataNodeId, SegmentId, State};
-use quorate_objects::LogPath;
 use quorate_rpc::proto::milvus::data::{ChannelWatchInfo, ChannelWatchState};
 use quorate_rpc::proto::quorate::admin::MilvusMoveStep;
 
 use super::{Mover, refused, turn};
-use crate::error::{CoordError, Result};
+use crate::error::Result;
+use crate::milvus::deltalogs::Misplaced;
 use crate::milvus::{
     delete_below, found_by, index_key, is_registered, keys_below, names_below, put, segment_keys,
     table, unregister,
@@ -32,8 +30,6 @@ use quorate_etcd_server::change_as_leader;
 const PAGE: usize = 200;
 /// Keys written by one transaction.
 const TXN_KEYS: usize = 500;
-/// Files that are copied at a time.
-const COPIES: usize = 32;
 
 impl Mover<'_> {
     /// Carries out the next step of giving the metadata back.
@@ -191,30 +187,15 @@ impl Mover<'_> {
 
     /// Copies files that lie in the folders of other segments: Milvus looks for them in that of their own.
     async fn bring_together(&self, segment: &Segment, files: &[pb::BinlogRef]) -> Result<()> {
-        let elsewhere = files.iter().filter_map(|file| {
-            let found = LogPath::parse(&file.path).ok()?.to_string();
-            let own = log_path(segment, file);
-            (found != own).then_some((found, own))
-        });
-        let elsewhere: Vec<(String, String)> = elsewhere.collect();
-        if elsewhere.is_empty() {
-            return Ok(());
-        }
-        let Some(objects) = self.coordinator.objects() else {
-            return refused("no object store is configured (quorate.objectStore.url)");
-        };
-        for some in elsewhere.chunks(COPIES) {
-            let copies = some.iter().map(|(found, own)| objects.copy(found, own));
-            match try_join_all(copies).await {
-                Ok(_) => {}
-                // Nobody needs them for long.
-                Err(error) if segment.state == SegmentState::Dropped => {
-                    tracing::info!(segment = segment.id.0, %error, "not all files of a dropped segment are copied");
-                }
-                Err(error) => return Err(CoordError::Internal(error.to_string())),
+        let misplaced = files.iter().filter_map(|file| Misplaced::of(segment, file));
+        match self.coordinator.copy_misplaced(misplaced.collect()).await {
+            // They are about to be deleted.
+            Err(error) if segment.state == SegmentState::Dropped => {
+                tracing::info!(segment = segment.id.0, %error, "not all files of a dropped segment are copied");
+                Ok(())
             }
+            copied => copied,
         }
-        Ok(())
     }
 
     async fn write(&self, mut keys: Vec<RequestOp>) -> Result<()> {

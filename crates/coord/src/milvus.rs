@@ -45,6 +45,3 @@ pub use root_coord::{GrpcRootCoord, RootClock, RootCoord, RootCoordError};
 pub use settings::{MilvusConfig, Mode};
 pub(crate) use store::{store_root, to_storage_config};
 pub(crate) use to_keys::{index_key, segment_keys};
-
-/// The version of index files that Milvus 2.3 writes and reads.
-pub(crate) const INDEX_VERSION: i32 = 1;

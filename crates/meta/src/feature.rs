@@ -16,7 +16,7 @@
 //! ```
 
 /// The highest level this release supports.
-pub const SUPPORTED: u32 = 5;
+pub const SUPPORTED: u32 = 6;
 
 /// Level 1: a compaction's result is checked against the deleted rows its data node counted, not against the number of
 /// deletes, of which one may hit many rows.
@@ -95,6 +95,9 @@ pub const EVENTS: u32 = 5;
 
 /// Level 5: a drop keeps all that it takes to restore what was dropped, until its tolerance is over.
 pub const RESTORABLE_DROPS: u32 = 5;
+
+/// Level 6: a build on one of Milvus's index nodes stores its engine version.
+pub const ENGINE_VERSIONS: u32 = 6;
 
 /// A level that only a newer release supports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]

@@ -33,6 +33,7 @@ mod leaderless;
 mod lost_lines;
 mod members;
 mod milvus_compaction;
+mod milvus_indexes;
 mod milvus_methods;
 mod milvus_mode;
 mod milvus_move;

@@ -2,8 +2,10 @@
 
 use prost_reflect::prost::Message;
 use prost_reflect::prost::encoding::{int64, message, string};
+use quorate_rpc::proto::milvus::common::KeyValuePair;
 use quorate_rpc::proto::milvus::common::SegmentState;
 use quorate_rpc::proto::milvus::data::{Binlog, FieldBinlog, SegmentInfo};
+use quorate_rpc::proto::milvus::index::IndexInfo;
 use quorate_rpc::proto::milvus::msg::MsgPosition;
 use quorate_rpc::proto::quorate::admin::admin_client::AdminClient;
 use quorate_rpc::proto::quorate::admin::{
@@ -18,6 +20,8 @@ use super::milvus_mode::{COLLECTION, Milvus, ROOT_PATH, alarm, found_at_leader, 
 pub(super) const PARTITION: i64 = COLLECTION + 1;
 pub(super) const SEGMENT: i64 = COLLECTION + 2;
 const LOG: i64 = COLLECTION + 3;
+const INDEX: i64 = COLLECTION + 4;
+const BUILD: i64 = COLLECTION + 5;
 
 /// The keys of a collection with one flushed segment, as RootCoord and DataCoord store them.
 pub(super) fn stored() -> Vec<(String, Vec<u8>)> {
@@ -97,6 +101,81 @@ pub(super) fn stored() -> Vec<(String, Vec<u8>)> {
 /// The key of one of the collection's segments in a table.
 pub(super) fn key_of(table: &str, segment: i64) -> String {
     format!("{table}/{COLLECTION}/{PARTITION}/{segment}")
+}
+
+/// A message of integer fields, by their numbers. Zeros are left out.
+pub(super) fn numbers(fields: &[(u32, i64)]) -> Vec<u8> {
+    let mut encoded = Vec::new();
+    for (tag, value) in fields.iter().filter(|(_, value)| *value != 0) {
+        int64::encode(*tag, value, &mut encoded);
+    }
+    encoded
+}
+
+pub(super) fn index_type(name: &str) -> Vec<KeyValuePair> {
+    vec![KeyValuePair {
+        key: "index_type".into(),
+        value: name.into(),
+    }]
+}
+
+/// The key of an index on the vectors.
+pub(super) fn stored_index() -> (String, Vec<u8>) {
+    let info = IndexInfo {
+        collection_id: COLLECTION,
+        field_id: 101,
+        index_name: "v".into(),
+        index_id: INDEX,
+        index_params: index_type("IVF_FLAT"),
+        ..Default::default()
+    };
+    let mut index = Vec::new();
+    message::encode(1, &info, &mut index);
+    (format!("field-index/{COLLECTION}/{INDEX}"), index)
+}
+
+/// The key of its finished build for a segment.
+pub(super) fn stored_build(segment: i64, engine_version: i64) -> (String, Vec<u8>) {
+    let id = BUILD + 10 * (segment - SEGMENT);
+    let ids = [
+        (1, COLLECTION),
+        (2, PARTITION),
+        (3, segment),
+        (4, 10),
+        (5, INDEX),
+        (6, id),
+    ];
+    // Its node, its version, and the state Finished.
+    let mut build = numbers(&[&ids[..], &[(7, 5), (8, 1), (9, 3)]].concat());
+    string::encode(11, &"IVF".to_owned(), &mut build);
+    build.extend(numbers(&[(16, engine_version)]));
+    (format!("{}/{id}", key_of("segment-index", segment)), build)
+}
+
+/// The keys of another segment like that in [`stored`].
+pub(super) fn stored_copy(id: i64, num_of_rows: i64) -> Vec<(String, Vec<u8>)> {
+    let segment = SegmentInfo {
+        id,
+        num_of_rows,
+        ..stored_segment()
+    };
+    let log = Binlog {
+        entries_num: num_of_rows,
+        log_size: 99,
+        log_id: id + 1,
+        ..Default::default()
+    };
+    let logs = FieldBinlog {
+        field_id: 100,
+        binlogs: vec![log],
+    };
+    vec![
+        (key_of("datacoord-meta/s", id), segment.encode_to_vec()),
+        (
+            key_of("datacoord-meta/binlog", id) + "/100",
+            logs.encode_to_vec(),
+        ),
+    ]
 }
 
 /// The segment in [`stored`].

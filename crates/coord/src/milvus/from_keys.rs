@@ -142,6 +142,7 @@ fn taken_build(told: &SegmentIndex) -> Result<pb::BuildRow, String> {
             node_id,
             files: told.files.iter().map(whole).collect::<Result<_, _>>()?,
             serialized_bytes: told.serialized_size,
+            engine_version: Some(told.current_index_version),
             ..row
         },
         Ok(IndexState::Failed) => pb::BuildRow {

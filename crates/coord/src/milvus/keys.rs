@@ -133,6 +133,25 @@ pub(super) struct SessionValue {
     pub address: String,
     #[serde(rename = "Version", default)]
     pub version: String,
+    #[serde(rename = "IndexEngineVersion", default)]
+    engine: EngineVersions,
+}
+
+/// The index engine of a query node. Releases before 2.3.2 name none, and have version 0.
+#[derive(Default, Deserialize)]
+struct EngineVersions {
+    #[serde(rename = "CurrentIndexVersion", default)]
+    current: i32,
+}
+
+/// The highest index engine version that all these query nodes can load; 0 without any, as in Milvus.
+pub(super) fn common_engine_version(query_nodes: &[KeyValue]) -> i32 {
+    let sessions = query_nodes.iter();
+    let sessions = sessions.filter_map(|kv| serde_json::from_slice::<SessionValue>(&kv.value).ok());
+    sessions
+        .map(|session| session.engine.current)
+        .min()
+        .unwrap_or(0)
 }
 
 /// The address in the value of a session's key.

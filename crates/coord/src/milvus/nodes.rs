@@ -11,6 +11,8 @@ use prost::Message;
 use quorate_etcd::api::{DeleteRangeRequest, PutRequest, RangeRequest};
 use quorate_etcd::log::command::Command as Change;
 use quorate_meta::DataNodeId;
+use quorate_meta::feature::ENGINE_VERSIONS;
+use quorate_meta::model::IndexFiles;
 use quorate_meta::pb::NodeRole;
 use quorate_objects::IndexPath;
 use quorate_rpc::proto::milvus::common::StateCode;
@@ -25,9 +27,10 @@ use quorate_rpc::proto::milvus::index::{
 };
 use tokio::time::Instant;
 
+use super::keys::common_engine_version;
 use crate::coordinator::Coordinator;
 use crate::leader::Scope;
-use crate::milvus::{INDEX_VERSION, MilvusKeys, store_root, to_storage_config};
+use crate::milvus::{MilvusKeys, keys_below, store_root, to_storage_config};
 use crate::outbound::{DataNodes, NodeError};
 use quorate_etcd_server::change_as_leader;
 
@@ -146,6 +149,19 @@ impl MilvusNodes {
 
 fn watch_key(coordinator: &Coordinator, node: DataNodeId, channel: &str) -> String {
     MilvusKeys::new(coordinator.settings().mode.root_path()).watch(node, channel)
+}
+
+/// The engine version for a new index build.
+async fn engine_version(coordinator: &Coordinator) -> Result<i32, String> {
+    // Another one could not be stored.
+    if coordinator.state().feature_level() < ENGINE_VERSIONS {
+        return Ok(IndexFiles::FORMER_ENGINE_VERSION);
+    }
+    let keys = MilvusKeys::new(coordinator.settings().mode.root_path());
+    let query_nodes = keys_below(coordinator, keys.session("querynode-")).await;
+    Ok(common_engine_version(
+        &query_nodes.map_err(|error| error.to_string())?,
+    ))
 }
 
 async fn change(scope: &Scope, change: Change) -> Result<(), String> {
@@ -352,7 +368,8 @@ impl DataNodes for MilvusNodes {
             let root = store_root(store);
             request.index_file_prefix = format!("{root}/{}", request.index_file_prefix);
             request.storage_config = Some(to_storage_config(store));
-            request.current_index_version = INDEX_VERSION;
+            request.current_index_version =
+                within(address, timeout, engine_version(&coordinator)).await?;
             // It keeps an earlier version of the build, and would refuse this one.
             let builds = vec![request.build_id];
             self.nodes.drop_index_jobs(address, builds, timeout).await?;

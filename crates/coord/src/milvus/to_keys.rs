@@ -10,7 +10,6 @@ use quorate_meta::pb::{self, LogKind};
 use quorate_rpc::proto::milvus::common::{IndexState, KeyValuePair};
 use quorate_rpc::proto::milvus::index::IndexInfo;
 
-use super::INDEX_VERSION;
 use super::keys::{table, to_server_id};
 use super::messages::{FieldIndex, SegmentIndex};
 use crate::wire::{to_field_binlogs, to_segment_info};
@@ -85,11 +84,7 @@ fn segment_index(build: &IndexBuild) -> SegmentIndex {
         }
         .into(),
         fail_reason: build.fail_reason().unwrap_or_default().to_owned(),
-        current_index_version: if files.paths.is_empty() {
-            0
-        } else {
-            INDEX_VERSION
-        },
+        current_index_version: files.engine(),
         files: files.paths.iter().map(name).collect(),
         create_time: build.created_at.0,
         serialized_size: files.serialized_bytes,
@@ -133,7 +128,7 @@ mod tests {
     use std::collections::BTreeMap;
 
     use quorate_meta::command::{Command, CommandOutcome, unfenced};
-    use quorate_meta::feature::MILVUS_NODES;
+    use quorate_meta::feature::SUPPORTED;
     use quorate_meta::pb::MilvusMove;
     use quorate_meta::{LogPos, SegmentId, Ts};
     use quorate_rpc::proto::milvus::data::{FieldBinlog, SegmentInfo};
@@ -228,9 +223,7 @@ mod tests {
         let mut state = State::new();
         run(
             &mut state,
-            Command::RaiseFeatureLevel(pb::RaiseFeatureLevel {
-                level: MILVUS_NODES,
-            }),
+            Command::RaiseFeatureLevel(pb::RaiseFeatureLevel { level: SUPPORTED }),
         );
         run(
             &mut state,

@@ -27,7 +27,6 @@ use crate::coordinator::Coordinator;
 use crate::error::{CoordError, Result, no_segment};
 use crate::leader_notes::LeaderNotes;
 use crate::metrics;
-use crate::milvus::INDEX_VERSION;
 use crate::wire::schema_of;
 use progress::{IndexProgress, Over, fail_reason};
 
@@ -298,7 +297,7 @@ impl Coordinator {
             if let Some(root) = &root {
                 index_infos
                     .iter_mut()
-                    .for_each(|info| for_milvus(info, &rows, root));
+                    .for_each(|info| for_milvus(state, info, &rows, root));
             }
             Ok(SegmentInfo {
                 collection_id: request.collection_id,
@@ -449,12 +448,13 @@ fn to_files(state: &State, row: &IndexRow, segment: SegmentId) -> Option<IndexFi
     })
 }
 
-/// Completes what Milvus's query nodes need to load an index: whole paths, and the parameters of the field's type.
-fn for_milvus(info: &mut IndexFilePathInfo, rows: &[IndexRow], root: &str) {
+/// Completes what Milvus's query nodes need to load an index: whole paths, the engine version, and the parameters of the field's type.
+fn for_milvus(state: &State, info: &mut IndexFilePathInfo, rows: &[IndexRow], root: &str) {
     for path in &mut info.index_file_paths {
         *path = format!("{}/{path}", root.trim_end_matches('/'));
     }
-    info.current_index_version = INDEX_VERSION;
+    let files = state.build(info.build_id).and_then(|build| build.files());
+    info.current_index_version = files.map_or(0, |files| files.engine());
     let id = info.index_id;
     let indexes = rows.iter().filter_map(|row| row.index.as_ref());
     let own = indexes.filter(|index| index.index_id == id);

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::collection::no_collection;
 use super::{Ctx, RejectReason, changed, job_attempts, reject};
 use crate::command::CommandOutcome;
+use crate::feature::ENGINE_VERSIONS;
 use crate::id::{CollectionId, SegmentId};
 use crate::model::{IndexBuild, IndexFiles, JobStage, Level, SegmentState};
 use crate::pb::{self, Remains};
@@ -242,6 +243,9 @@ pub(super) fn finish_build(
                 paths: cmd.files.clone(),
                 serialized_bytes: cmd.serialized_bytes,
                 memory_bytes: cmd.memory_bytes,
+                engine_version: cmd
+                    .engine_version
+                    .filter(|_| state.feature_level() >= ENGINE_VERSIONS),
             },
         },
         false => JobStage::Failed {

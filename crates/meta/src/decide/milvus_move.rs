@@ -9,7 +9,7 @@ use super::{
     Ctx, RejectReason, changed, channel, collection::no_collection, compaction, gc, reject,
 };
 use crate::command::{Command, CommandOutcome};
-use crate::feature::MILVUS_NODES;
+use crate::feature::{ENGINE_VERSIONS, MILVUS_NODES};
 use crate::id::{CollectionId, SegmentId};
 use crate::model::channel::belongs_to_root_coord;
 use crate::model::compaction::MILVUS_IDS;
@@ -351,7 +351,13 @@ fn take_segment(
     }
     let mut built = BTreeSet::new();
     for row in &taken.builds {
-        let build = IndexBuild::from_row(row.clone());
+        let engine_version = row
+            .engine_version
+            .filter(|_| state.feature_level() >= ENGINE_VERSIONS);
+        let build = IndexBuild::from_row(pb::BuildRow {
+            engine_version,
+            ..row.clone()
+        });
         let build = build.map_err(|problem| reject(RejectReason::Invalid, problem))?;
         check_id(state, "index build", build.id)?;
         let index = state.index(build.index_id);

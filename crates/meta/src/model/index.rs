@@ -76,6 +76,22 @@ pub struct IndexFiles {
     pub serialized_bytes: u64,
     /// Their bytes in a reader's memory.
     pub memory_bytes: u64,
+    /// The version of Milvus's index engine that wrote them, if it was stored.
+    pub engine_version: Option<i32>,
+}
+
+impl IndexFiles {
+    /// The engine version of every build that was requested before builds stored theirs.
+    pub const FORMER_ENGINE_VERSION: i32 = 1;
+
+    /// The engine version that Milvus's query nodes must load them with.
+    pub fn engine(&self) -> i32 {
+        let former = match self.paths.is_empty() {
+            true => 0,
+            false => Self::FORMER_ENGINE_VERSION,
+        };
+        self.engine_version.unwrap_or(former)
+    }
 }
 
 impl IndexBuild {
@@ -112,6 +128,7 @@ impl IndexBuild {
             files: files.paths,
             serialized_bytes: files.serialized_bytes,
             memory_bytes: files.memory_bytes,
+            engine_version: files.engine_version,
             fail_reason: self.fail_reason().unwrap_or_default().to_owned(),
             created_at: self.created_at.0,
             assigned_at,
@@ -129,6 +146,7 @@ impl IndexBuild {
             paths: row.files,
             serialized_bytes: row.serialized_bytes,
             memory_bytes: row.memory_bytes,
+            engine_version: row.engine_version,
         };
         let ends = (made, row.fail_reason);
         let Some(stage) = JobStage::from_row(row.state, holder, row.ended_at, ends) else {

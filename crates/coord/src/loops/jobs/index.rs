@@ -108,7 +108,7 @@ impl JobKind for IndexBuilds {
         match work {
             Work::Gone => Ok(None),
             Work::NoFiles => {
-                let finish = finished(row.id, version, &IndexTaskInfo::default());
+                let finish = finished(row.id, version, &IndexTaskInfo::default(), None);
                 self.scope.propose_fenced(assign).await?;
                 self.scope.propose_fenced(finish).await?;
                 Ok(None)
@@ -162,7 +162,9 @@ impl JobKind for IndexBuilds {
         if !made.fail_reason.is_empty() {
             tracing::warn!(build = row.id, "{}", made.fail_reason);
         }
-        Ok(finished(row.id, row.version, made))
+        let is_milvus = self.coordinator.settings().mode.is_milvus();
+        let engine_version = is_milvus.then_some(made.current_index_version);
+        Ok(finished(row.id, row.version, made, engine_version))
     }
 
     fn take_back(row: &IndexBuild) -> Command {
@@ -189,7 +191,12 @@ impl IndexBuilds {
     }
 }
 
-fn finished(build_id: i64, version: u32, made: &IndexTaskInfo) -> Command {
+fn finished(
+    build_id: i64,
+    version: u32,
+    made: &IndexTaskInfo,
+    engine_version: Option<i32>,
+) -> Command {
     Command::FinishIndexBuild(pb::FinishIndexBuild {
         build_id,
         version,
@@ -197,6 +204,7 @@ fn finished(build_id: i64, version: u32, made: &IndexTaskInfo) -> Command {
         files: made.index_file_keys.clone(),
         serialized_bytes: made.serialized_size,
         memory_bytes: made.mem_size,
+        engine_version,
         ..Default::default()
     })
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use futures::StreamExt;
+use quorate_meta::feature::ENGINE_VERSIONS;
 use quorate_meta::model::compaction::MILVUS_IDS;
 use quorate_meta::model::{Segment, SegmentState};
 use quorate_meta::pb::{self, MilvusMove};
@@ -54,6 +55,12 @@ impl Mover<'_> {
             }
             self.go_to(MilvusMoveStep::Done);
             return Ok(());
+        }
+        if self.coordinator.state().feature_level() < ENGINE_VERSIONS {
+            return refused(
+                "a takeover needs every replica on this release, or indexes would lose their engine version; upgrade \
+                 the others, `quorate status -o json` shows them",
+            );
         }
         if let Some(other) = OtherRelease::among(&self.keys, &sessions) {
             return refused(format!("{}; nothing was changed", other.problem()));

@@ -24,7 +24,7 @@ fn query_nodes_get_whole_paths_and_the_parameters_of_the_fields_type() {
         index_file_paths: vec!["index_files/9/1/2/3/trie".into()],
         ..Default::default()
     };
-    for_milvus(&mut info, &rows, "/data/");
+    for_milvus(&State::default(), &mut info, &rows, "/data/");
     assert_eq!(info.index_file_paths, ["/data/index_files/9/1/2/3/trie"]);
     let told = info.index_params.iter();
     let told: Vec<(&str, &str)> = told.map(|pair| (&*pair.key, &*pair.value)).collect();

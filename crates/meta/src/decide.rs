@@ -19,6 +19,7 @@ mod index;
 mod job_attempts;
 mod late_deletes;
 mod milvus_move;
+mod milvus_name;
 mod node;
 mod replicas;
 mod restorable;
@@ -283,6 +284,7 @@ impl State {
             Command::TakeIndexes(cmd) => milvus_move::take_indexes(self, cmd, out),
             Command::TakeSegments(cmd) => milvus_move::take_segments(self, ctx, cmd, out),
             Command::LinkSegments(cmd) => milvus_move::link(self, cmd, out),
+            Command::SyncCollection(cmd) => milvus_name::sync(self, cmd, out),
             Command::ForgetMilvus(cmd) => milvus_move::forget(self, cmd, out),
             Command::NoteReplicas(cmd) => replicas::note(self, ctx, cmd, out),
         }

@@ -99,6 +99,12 @@ pub const RESTORABLE_DROPS: u32 = 5;
 /// Level 6: a build on one of Milvus's index nodes stores its engine version.
 pub const ENGINE_VERSIONS: u32 = 6;
 
+/// Level 6: Milvus's collections follow RootCoord's renames, and know their database and aliases.
+pub const MILVUS_NAMES: u32 = 6;
+
+/// Level 6: events say which nodes are index nodes, and a new node replaces only a missing one of its own role.
+pub const NODE_ROLES: u32 = 6;
+
 /// A level that only a newer release supports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(

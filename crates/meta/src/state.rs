@@ -236,10 +236,13 @@ impl State {
 
     fn put_collection(&mut self, row: pb::CollectionRow) {
         let id = CollectionId(row.id);
+        if let Some(before) = self.collections.get(&id)
+            && self.names.get(&before.name) == Some(&id)
+        {
+            self.names.remove(&before.name);
+        }
         if row.dropped_at == 0 {
             self.names.insert(row.name.clone(), id);
-        } else if self.names.get(&row.name) == Some(&id) {
-            self.names.remove(&row.name);
         }
         self.collections.insert(id, Arc::new(row));
     }

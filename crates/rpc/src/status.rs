@@ -106,6 +106,8 @@ codes! {
     SegmentReduplicate = 603, "SegmentReduplicate", false, UnexpectedError, AlreadyExists;
     /// No such index.
     IndexNotFound = 700, "IndexNotFound", false, IndexNotExist, NotFound;
+    /// No index node can build this type of index.
+    IndexNotSupported = 701, "IndexNotSupported", false, UnexpectedError, FailedPrecondition;
     /// No such node.
     NodeNotFound = 901, "NodeNotFound", false, UnexpectedError, NotFound;
     /// The node's lease has ended.
@@ -265,6 +267,7 @@ answers! {
     index::GetIndexInfoResponse,
     index::GetIndexStateResponse,
     index::GetIndexStatisticsResponse,
+    index::GetJobStatsResponse,
     index::GetSegmentIndexStateResponse,
     index::QueryJobsResponse,
     index::QueryJobsV2Response,

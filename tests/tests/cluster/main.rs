@@ -37,6 +37,7 @@ mod milvus_indexes;
 mod milvus_methods;
 mod milvus_mode;
 mod milvus_move;
+mod milvus_names;
 mod milvus_owned;
 mod milvus_releases;
 mod moves;

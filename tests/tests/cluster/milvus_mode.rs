@@ -47,7 +47,7 @@ pub(super) struct Milvus(Channel);
 /// A data node and an index node in one process, as in a standalone Milvus.
 pub(super) struct Nodes {
     /// Their sessions' keys end with it.
-    lease: i64,
+    pub(super) lease: i64,
     /// Their addresses, by the names of their sessions.
     addresses: BTreeMap<String, String>,
 }
@@ -79,6 +79,10 @@ impl Milvus {
             ..Default::default()
         };
         KvClient::new(self.0.clone()).put(put).await.unwrap();
+    }
+
+    pub(super) async fn store(&self, (name, value): (String, Vec<u8>)) {
+        self.put(&name, value, 0).await;
     }
 
     pub(super) async fn grant(&self) -> i64 {
@@ -208,7 +212,7 @@ pub(super) async fn found_at_leader(cluster: &Cluster) -> i64 {
 }
 
 /// Waits until the cluster has these data nodes and no others.
-async fn has_nodes(cluster: &Cluster, nodes: &[&Nodes]) {
+pub(super) async fn has_nodes(cluster: &Cluster, nodes: &[&Nodes]) {
     let sessions = nodes.iter().flat_map(|nodes| nodes.addresses.clone());
     let wanted: BTreeMap<String, String> = sessions.collect();
     until("the data nodes are those of the Milvus", async || {

@@ -98,6 +98,31 @@ pub(super) fn stored() -> Vec<(String, Vec<u8>)> {
     keys
 }
 
+/// RootCoord's record of a collection. State 0 is in use, 2 is being dropped.
+pub(super) fn record(
+    id: i64,
+    (database, name): (i64, &str),
+    state: i64,
+    properties: &[(&str, &str)],
+) -> (String, Vec<u8>) {
+    let mut record = numbers(&[(1, id), (13, state), (15, database)]);
+    let mut schema = small_schema();
+    (schema.name, schema.fields) = (name.into(), Vec::new());
+    message::encode(2, &schema, &mut record);
+    string::encode(7, &format!("by-dev-rootcoord-dml_0_{id}v0"), &mut record);
+    for (key, value) in properties {
+        let pair = KeyValuePair {
+            key: (*key).into(),
+            value: (*value).into(),
+        };
+        message::encode(14, &pair, &mut record);
+    }
+    (
+        format!("root-coord/database/collection-info/{database}/{id}"),
+        record,
+    )
+}
+
 /// The key of one of the collection's segments in a table.
 pub(super) fn key_of(table: &str, segment: i64) -> String {
     format!("{table}/{COLLECTION}/{PARTITION}/{segment}")

@@ -21,7 +21,7 @@ pub struct ShortageMonitor(Mutex<Option<(NodeShortage, Instant)>>);
 impl ShortageMonitor {
     /// The finding of a leader that has had no heartbeat yet: it counts the registered data nodes as working.
     pub(super) fn foresee(state: &State, policy: &ScarcityPolicy) -> Self {
-        let working = state.nodes().filter(|node| state.takes_work(node.id));
+        let working = state.nodes().filter(|node| state.takes_channels(node.id));
         let found = check_node_count(state, working.count(), policy).err();
         Self(Mutex::new(found.map(|few| (few, Instant::now()))))
     }
@@ -58,6 +58,7 @@ impl ShortageMonitor {
 pub fn advice(few: NodeShortage, state: &State) -> String {
     let missing: Vec<String> = state
         .missing_nodes()
+        .filter(|node| node.takes_channels())
         .take(NAMED_MAX)
         .map(|node| format!("{} ({})", node.id, node.address))
         .collect();

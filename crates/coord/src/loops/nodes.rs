@@ -29,11 +29,12 @@ pub(super) async fn run(coordinator: Arc<Coordinator>, scope: Arc<Scope>) {
 /// Checks whether enough data nodes work, and gives up those that have been missing for long.
 async fn miss(coordinator: &Coordinator, scope: &Scope) {
     let policy = &coordinator.settings().policy;
-    let working = scope.live_nodes(policy.node_lease).len();
+    let live = scope.live_nodes(policy.node_lease);
     let now = scope.clock.stamp();
     let given_up = {
         let state = coordinator.state();
         let scarcity = &policy.plan.scarcity;
+        let working = live.iter().filter(|id| state.takes_channels(**id)).count();
         scope.scarcity.update(&state, working, scarcity);
         expired_missing_nodes(&state, now, scarcity)
     };

@@ -153,7 +153,12 @@ fn totals(coordinator: &Coordinator, scope: &Scope) {
         DATA_NODES.set(count(DataNode::takes_channels));
         INDEX_NODES.set(count(DataNode::builds_indexes));
         DATA_NODES_DRAINED.set(count(|node| node.drained_at().is_some()));
-        DATA_NODES_MISSING.set(state.missing_nodes().count() as f64);
+        DATA_NODES_MISSING.set(
+            state
+                .missing_nodes()
+                .filter(|node| node.takes_channels())
+                .count() as f64,
+        );
         COLLECTIONS.set(state.counts().collections as f64);
     }
     let saved_ms = scope.snapshot_saved_ms.load(Ordering::Relaxed);

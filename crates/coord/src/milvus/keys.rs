@@ -4,12 +4,9 @@ use std::collections::BTreeMap;
 
 use quorate_etcd::KeyValue;
 use quorate_meta::DataNodeId;
-use quorate_meta::model::DataNode;
+use quorate_meta::model::{DataNode, INDEX_NODE_IDS};
 use quorate_meta::pb::NodeRole;
 use serde::Deserialize;
-
-/// The ids of index nodes are their ServerIDs and this. A Milvus of one process has one ServerID for all its parts.
-const INDEX_NODES: i64 = 1_000_000;
 
 /// The tables of Milvus's own DataCoord. Keys go on with the ids of a collection, a partition and a segment, or with a
 /// channel.
@@ -48,7 +45,13 @@ pub(crate) mod table {
     pub const COLLECTIONS: &str = "root-coord/database/collection-info";
     /// Those that were created before there were databases.
     pub const EARLY_COLLECTIONS: &str = "root-coord/collection";
-    /// Their fields.
+    /// RootCoord's databases.
+    pub const DATABASES: &str = "root-coord/database/db-info";
+    /// Aliases of collections, by database.
+    pub const ALIASES: &str = "root-coord/database/aliases";
+    /// Those that were created before there were databases.
+    pub const EARLY_ALIASES: &str = "root-coord/aliases";
+    /// The fields of collections.
     pub const FIELDS: &str = "root-coord/fields";
     /// Their partitions.
     pub const PARTITIONS: &str = "root-coord/partitions";
@@ -56,12 +59,12 @@ pub(crate) mod table {
 
 /// The ServerID of the node of a Milvus that has this id among the data nodes.
 pub(super) fn to_server_id(node: DataNodeId) -> i64 {
-    node.0 % INDEX_NODES
+    node.0 % INDEX_NODE_IDS
 }
 
 /// The index node with this ServerID among the data nodes.
 pub(super) fn index_node(server_id: i64) -> DataNodeId {
-    DataNodeId(INDEX_NODES.saturating_add(server_id))
+    DataNodeId(INDEX_NODE_IDS.saturating_add(server_id))
 }
 
 /// The ServerID of a node of a Milvus; 0 for a data node of Quorate.
@@ -133,6 +136,8 @@ pub(super) struct SessionValue {
     pub address: String,
     #[serde(rename = "Version", default)]
     pub version: String,
+    #[serde(rename = "Stopping", default)]
+    stopping: bool,
     #[serde(rename = "IndexEngineVersion", default)]
     engine: EngineVersions,
 }
@@ -173,6 +178,8 @@ pub(crate) struct NodeSession {
     pub address: String,
     /// Its release.
     pub version: String,
+    /// It finishes its work, and then exits.
+    pub is_stopping: bool,
 }
 
 impl NodeSession {
@@ -183,17 +190,18 @@ impl NodeSession {
             .strip_prefix(&keys.session(""))?;
         let (role, first) = match name.split_once('-')?.0 {
             "datanode" => (NodeRole::MilvusData, 0),
-            "indexnode" => (NodeRole::MilvusIndex, INDEX_NODES),
+            "indexnode" => (NodeRole::MilvusIndex, INDEX_NODE_IDS),
             _ => return None,
         };
         let told: SessionValue = serde_json::from_slice(value).ok()?;
-        let is_possible = (1..INDEX_NODES).contains(&told.server_id) && !told.address.is_empty();
+        let is_possible = (1..INDEX_NODE_IDS).contains(&told.server_id) && !told.address.is_empty();
         is_possible.then(|| Self {
             id: DataNodeId(first + told.server_id),
             role,
             name: name.to_owned(),
             address: told.address,
             version: told.version,
+            is_stopping: told.stopping,
         })
     }
 }

@@ -5,6 +5,11 @@ use quorate_rpc::proto::milvus::common::{KeyDataPair, KeyValuePair};
 use quorate_rpc::proto::milvus::index::IndexInfo;
 use quorate_rpc::proto::milvus::schema::CollectionSchema;
 
+/// The value of a key that RootCoord has deleted.
+pub(super) const DELETED: &[u8] = "\u{26fc}".as_bytes();
+/// The state of a collection, partition or alias that is being created. Higher states are those of a drop.
+pub(super) const CREATING: i32 = 1;
+
 /// `milvus.proto.etcd.CollectionInfo`, as far as it matters here. The fields of the schema have keys of their own.
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct CollectionInfo {
@@ -23,6 +28,30 @@ pub(crate) struct CollectionInfo {
     pub state: i32,
     #[prost(message, repeated, tag = "14")]
     pub properties: Vec<KeyValuePair>,
+    /// 0: created before there were databases.
+    #[prost(int64, tag = "15")]
+    pub database_id: i64,
+}
+
+/// `milvus.proto.etcd.DatabaseInfo`, as far as it matters here.
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct DatabaseInfo {
+    #[prost(string, tag = "2")]
+    pub name: String,
+    #[prost(int64, tag = "3")]
+    pub id: i64,
+}
+
+/// `milvus.proto.etcd.AliasInfo`, as far as it matters here.
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct AliasInfo {
+    #[prost(string, tag = "1")]
+    pub name: String,
+    #[prost(int64, tag = "2")]
+    pub collection_id: i64,
+    /// As that of a collection.
+    #[prost(int32, tag = "4")]
+    pub state: i32,
 }
 
 /// `milvus.proto.etcd.PartitionInfo`.

@@ -1,4 +1,4 @@
-//! Collections that users of a Milvus have altered, as RootCoord tells of them.
+//! The properties of Milvus's collections that concern a DataCoord. RootCoord enforces the others, which are quotas.
 
 use quorate_meta::command::Command;
 use quorate_meta::plan::expiry::{TTL, ttl_ms};
@@ -13,12 +13,14 @@ use crate::error::{CoordError, Result};
 use crate::leader::Scope;
 use crate::service::collections::own;
 
+/// The property that disables automatic compaction.
+const AUTO_COMPACTION: &str = "collection.autocompaction.enabled";
 /// Longest time to live in seconds, some 31 years.
 const SECONDS_MAX: u64 = 999_999_999;
 
 impl Coordinator {
-    /// All properties of a collection after a change. Its time to live is taken over; no other has an effect here. As in
-    /// Milvus, an unknown collection is passed over.
+    /// All properties of a collection after a change. Its time to live applies at once; the leader reads the others from
+    /// RootCoord's keys. As in Milvus, an unknown collection is skipped.
     ///
     /// # Errors
     /// The time to live is no number, not every replica is of a release that knows it, or this replica does not lead.
@@ -34,6 +36,7 @@ impl Coordinator {
     }
 
     /// Gives a collection the time to live that is among these properties, which are all it has in Milvus.
+    /// Without one, `common.entityExpiration` applies.
     ///
     /// # Errors
     /// As [`broadcast_altered_collection`](Self::broadcast_altered_collection).
@@ -47,7 +50,7 @@ impl Coordinator {
         let Some(row) = row else {
             return Ok(());
         };
-        let seconds = seconds_to_live(properties)?;
+        let seconds = seconds_to_live(properties, self.settings().mode.default_ttl())?;
         if ttl_ms(&row) == seconds.map(|seconds| seconds * 1000) {
             return Ok(());
         }
@@ -67,10 +70,16 @@ impl Coordinator {
     }
 }
 
+/// Whether these properties disable automatic compaction. As in Milvus, so does a value that is no Boolean.
+pub(super) fn is_auto_compaction_disabled(properties: &[KeyValuePair]) -> bool {
+    let property = properties.iter().find(|pair| pair.key == AUTO_COMPACTION);
+    property.is_some_and(|pair| !matches!(&*pair.value, "1" | "t" | "T" | "true" | "True" | "TRUE"))
+}
+
 /// How long the rows of a collection with these properties live; none: for ever.
-fn seconds_to_live(properties: &[KeyValuePair]) -> Result<Option<u64>> {
+fn seconds_to_live(properties: &[KeyValuePair], default: Option<u64>) -> Result<Option<u64>> {
     let Some(told) = properties.iter().find(|pair| pair.key == TTL) else {
-        return Ok(None);
+        return Ok(default);
     };
     let Ok(seconds) = told.value.trim().parse::<i64>() else {
         return Err(CoordError::Invalid(format!(
@@ -93,9 +102,10 @@ mod tests {
                 key: key.to_owned(),
                 value: value.to_owned(),
             };
-            seconds_to_live(&[pair("mmap.enabled", "true"), pair(TTL, value)])
+            seconds_to_live(&[pair("mmap.enabled", "true"), pair(TTL, value)], Some(7))
         };
-        assert_eq!(seconds_to_live(&[]), Ok(None));
+        assert_eq!(seconds_to_live(&[], None), Ok(None));
+        assert_eq!(seconds_to_live(&[], Some(7)), Ok(Some(7)));
         assert_eq!([of("0"), of("-1")], [Ok(None), Ok(None)]);
         assert_eq!(of("3600"), Ok(Some(3600)));
         assert_eq!(of("9999999999999"), Ok(Some(SECONDS_MAX)));

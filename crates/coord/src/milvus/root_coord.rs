@@ -3,7 +3,9 @@
 
 mod client;
 mod clock;
+pub(crate) mod collections;
 pub(crate) mod follow;
+mod records;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -23,6 +25,7 @@ use crate::milvus::{MilvusKeys, Mode, session_address};
 
 pub use client::{GrpcRootCoord, RootCoord, RootCoordError};
 pub use clock::RootClock;
+pub(crate) use records::Records;
 
 /// How long RootCoord may take for an answer.
 const TIMEOUT: Duration = Duration::from_secs(1);
@@ -167,6 +170,18 @@ impl Coordinator {
             }
         }
         Ok(())
+    }
+
+    /// Whether RootCoord responds that it has no such collection.
+    async fn is_unknown_to_root_coord(&self, id: CollectionId) -> bool {
+        let Ok(address) = self.root_coord_address().await else {
+            return false;
+        };
+        let described = self
+            .root_coord()
+            .describe_collection(&address, id, TIMEOUT)
+            .await;
+        matches!(described, Err(RootCoordError::NoCollection))
     }
 
     /// Takes over what RootCoord knows of a collection. It may know no such collection either.

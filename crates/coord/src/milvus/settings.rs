@@ -22,6 +22,8 @@ pub enum Mode {
 pub struct MilvusConfig {
     /// Milvus's `etcd.rootPath`. Empty selects [`Mode::Standalone`].
     pub root_path: String,
+    /// Seconds that rows live in collections without a TTL of their own (`common.entityExpiration`).
+    pub entity_expiration: Option<u64>,
 }
 
 impl MilvusConfig {
@@ -51,6 +53,11 @@ impl Mode {
     /// Milvus's `etcd.rootPath`; empty without Milvus.
     pub(crate) fn root_path(&self) -> &str {
         self.milvus().map_or("", |config| &config.root_path)
+    }
+
+    /// Seconds that rows live in collections without a TTL of their own; `None`: for ever.
+    pub(crate) fn default_ttl(&self) -> Option<u64> {
+        self.milvus()?.entity_expiration
     }
 
     /// Segments with fewer rows count as indexed without a build.

@@ -249,10 +249,17 @@ impl Coordinator {
             expiry_cutoff(&state, row, now.max(state.now()))
         };
         let own = row.own.clone().unwrap_or_default();
+        let milvus = row.milvus.clone().unwrap_or_default();
+        let mut schema = schema_of(row)?;
+        if row.milvus.is_some() {
+            schema.name = milvus.name;
+        }
         Ok(Collection {
+            database: milvus.database,
+            aliases: milvus.aliases,
             id: row.id,
             name: row.name.clone(),
-            schema: Some(schema_of(row)?),
+            schema: Some(schema),
             partitions: row
                 .partitions
                 .iter()
@@ -343,7 +350,7 @@ pub(super) fn find<'a>(state: &'a State, name: &str, id: i64) -> Option<&'a Arc<
     if name.is_empty() {
         state.live_collection(CollectionId(id))
     } else {
-        state.collection_named(name)
+        state.find_collection(name)
     }
 }
 

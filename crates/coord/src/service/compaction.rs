@@ -312,7 +312,7 @@ pub(super) fn collection_of(
 ) -> Result<Option<CollectionId>> {
     if request.collection_id == 0 && !request.collection_name.is_empty() {
         let name = &request.collection_name;
-        return match state.collection_named(name) {
+        return match state.find_collection(name) {
             Some(row) => Ok(Some(CollectionId(row.id))),
             None => Err(CoordError::Rejected(
                 RejectReason::CollectionNotFound,

@@ -75,7 +75,7 @@ fn told_name(state: &State, cmd: &pb::WatchChannels) -> String {
 
 /// Replaces the partitions of a collection by those that RootCoord tells. What was dropped here stays dropped. Returns
 /// whether this changes something.
-fn take_partitions(row: &mut pb::CollectionRow, told: &[pb::PartitionRow]) -> bool {
+pub(super) fn take_partitions(row: &mut pb::CollectionRow, told: &[pb::PartitionRow]) -> bool {
     if told.is_empty() || !life::belongs_to_root_coord(row) {
         return false;
     }

@@ -86,6 +86,7 @@ pub(super) fn create(
         past_partition_ids: Vec::new(),
         own,
         of_root_coord: false,
+        milvus: None,
         remains: Remains::Unspecified.into(),
     }));
     for name in &cmd.channels {

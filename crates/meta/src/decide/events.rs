@@ -108,8 +108,12 @@ fn new_level(state: &State, row: &pb::Singleton) -> Option<EventRow> {
     })
 }
 
-fn of_node(code: EventCode, node: &DataNode) -> EventRow {
+fn of_node(state: &State, code: EventCode, node: &DataNode) -> EventRow {
     EventRow {
+        count: match state.feature_level() {
+            feature::NODE_ROLES.. => node.role as u64,
+            _ => 0,
+        },
         id: node.id.0,
         name: node.address.clone(),
         ..event(code)
@@ -118,7 +122,7 @@ fn of_node(code: EventCode, node: &DataNode) -> EventRow {
 
 fn node_came_or_went(state: &State, command: &Command, node: &DataNode) -> Option<EventRow> {
     if node.missing_since().is_some() {
-        return Some(of_node(EventCode::NodeLost, node));
+        return Some(of_node(state, EventCode::NodeLost, node));
     }
     // Other commands drain a data node, or excuse it.
     let Command::RegisterNode(_) = command else {
@@ -128,7 +132,7 @@ fn node_came_or_went(state: &State, command: &Command, node: &DataNode) -> Optio
     let before = others.find(|other| other.address == node.address || other.id == node.id);
     Some(EventRow {
         of: before.map_or(0, |before| before.id.0),
-        ..of_node(EventCode::NodeCame, node)
+        ..of_node(state, EventCode::NodeCame, node)
     })
 }
 
@@ -138,7 +142,7 @@ fn node_left(state: &State, command: &Command, id: DataNodeId) -> Option<EventRo
         return None;
     };
     let node = state.node(id)?;
-    Some(of_node(EventCode::NodeLeft, node))
+    Some(of_node(state, EventCode::NodeLeft, node))
 }
 
 /// Which of two events has happened, if a row has got or lost its tombstone.

@@ -63,7 +63,8 @@ pub(super) fn register(
     }
     // It replaces the earlier session at its address, or else a missing data node.
     if earlier.is_empty() {
-        out.changes.extend(replaced(state, &cmd.address));
+        out.changes
+            .extend(replaced(state, &cmd.address, cmd.role()));
     }
     for id in earlier {
         forget(state, id, out);
@@ -96,9 +97,13 @@ pub(super) fn register(
 }
 
 /// Forgets the missing data node that a new one replaces: the one at its address, else the one missing longest.
-fn replaced(state: &State, address: &str) -> Option<StateChange> {
+fn replaced(state: &State, address: &str, role: NodeRole) -> Option<StateChange> {
     let place = state
         .missing_nodes()
+        .filter(|node| {
+            state.feature_level() < feature::NODE_ROLES
+                || (node.role == NodeRole::MilvusIndex) == (role == NodeRole::MilvusIndex)
+        })
         .min_by_key(|node| (node.address != address, node.missing_since(), node.id))?;
     Some(StateChange::ForgetNode(place.id))
 }

@@ -2,7 +2,9 @@
 //! that releases can word it differently.
 
 use super::compaction::kind_name;
-use crate::pb::{CompactionKind, EventCode, EventRow};
+use super::node_label;
+use crate::id::DataNodeId;
+use crate::pb::{CompactionKind, EventCode, EventRow, NodeRole};
 
 /// What an event is about. The number of events is limited for each kind, so that many of one push out no others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -110,13 +112,18 @@ impl EventRow {
             EventCode::ReplicaRemoved => format!("replica {id} at {name} was removed"),
             EventCode::ReplicaSilent => format!("replica {id} at {name} does not answer"),
             EventCode::ReplicaReturned => format!("replica {id} at {name} answers again"),
-            EventCode::NodeCame if *of == 0 => format!("data node {id} at {name} came"),
-            EventCode::NodeCame if of == id => format!("data node {id} at {name} started again"),
-            EventCode::NodeCame => {
-                format!("data node {id} at {name} came; it was data node {of} before its restart")
+            EventCode::NodeCame if *of == 0 => format!("{} at {name} came", self.node(*id)),
+            EventCode::NodeCame if of == id => {
+                format!("{} at {name} started again", self.node(*id))
             }
-            EventCode::NodeLeft => format!("data node {id} at {name} left"),
-            EventCode::NodeLost => format!("data node {id} at {name} was lost: its lease ended"),
+            EventCode::NodeCame => {
+                let (node, before) = (self.node(*id), self.node(*of));
+                format!("{node} at {name} came; it was {before} before its restart")
+            }
+            EventCode::NodeLeft => format!("{} at {name} left", self.node(*id)),
+            EventCode::NodeLost => {
+                format!("{} at {name} was lost: its lease ended", self.node(*id))
+            }
             EventCode::AlarmRaised => format!("{}: {text}", self.alarm()),
             EventCode::AlarmWithdrawn => format!("{} is over", self.alarm()),
             EventCode::CompactionFailed => {
@@ -163,6 +170,14 @@ impl EventRow {
             "" => format!(", because replica {before} fell silent"),
             reason => format!(", because replica {before} handed over: {reason}"),
         }
+    }
+
+    /// A node with the role that this event has.
+    fn node(&self, id: i64) -> String {
+        let role = i32::try_from(self.count)
+            .ok()
+            .and_then(|role| NodeRole::try_from(role).ok());
+        node_label(role.unwrap_or_default(), DataNodeId(id))
     }
 
     /// An alarm, and where it is on.

@@ -4,6 +4,17 @@ use crate::id::DataNodeId;
 use crate::pb::{self, NodeRole};
 use crate::time::Ts;
 
+/// The ids of Milvus's index nodes are their ServerIDs plus this. Standalone Milvus has one ServerID for all its roles.
+pub const INDEX_NODE_IDS: i64 = 1_000_000;
+
+/// A node as people know it, such as `index node 2`. Milvus's nodes go by their ServerIDs.
+pub fn node_label(role: NodeRole, id: DataNodeId) -> String {
+    match role {
+        NodeRole::MilvusIndex => format!("index node {}", id.0 % INDEX_NODE_IDS),
+        NodeRole::All | NodeRole::MilvusData => format!("data node {id}"),
+    }
+}
+
 /// A data node, registered or missing.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DataNode {
@@ -77,6 +88,11 @@ impl DataNode {
             NodeRole::MilvusData => "data",
             NodeRole::MilvusIndex => "index",
         }
+    }
+
+    /// See [`node_label`].
+    pub fn label(&self) -> String {
+        node_label(self.role, self.id)
     }
 
     /// Whether it is a node of a Milvus.

@@ -80,7 +80,7 @@ impl PlanReason for NodeShortage {
 }
 
 /// Whether enough data nodes take work, when `working` do. Known are those that are registered or missing, except
-/// drained ones and those that have signed off.
+/// drained ones and those that have signed off. Milvus's index nodes do not count.
 ///
 /// # Errors
 /// There are too few.
@@ -92,7 +92,8 @@ pub fn check_node_count(
     let stays = state
         .nodes()
         .filter(|node| node.drained_at().is_none() && !node.is_excused());
-    let known = stays.count() + state.missing_nodes().count();
+    let known = stays.chain(state.missing_nodes());
+    let known = known.filter(|node| node.takes_channels()).count();
     let needed = policy.needed.of(known);
     if working >= needed {
         return Ok(());

@@ -93,6 +93,15 @@ impl State {
         self.live_collection(*self.names.get(name)?)
     }
 
+    /// The live collection that a user means: by its name, or by what Milvus calls it.
+    pub fn find_collection(&self, name: &str) -> Option<&Arc<pb::CollectionRow>> {
+        let is_called = |row: &&Arc<pb::CollectionRow>| {
+            row.milvus.as_ref().is_some_and(|it| it.is_called(name))
+        };
+        self.collection_named(name)
+            .or_else(|| self.collections().find(is_called))
+    }
+
     /// Live collections, by id.
     pub fn collections(&self) -> impl Iterator<Item = &Arc<pb::CollectionRow>> {
         self.collections.values().filter(|row| row.dropped_at == 0)
@@ -413,6 +422,7 @@ impl State {
             segments: self.segments.len(),
             channels: self.channels.len(),
             nodes: self.nodes.len(),
+            index_nodes: self.nodes().filter(|node| !node.takes_channels()).count(),
             annotations: self.annotations.len(),
         }
     }
@@ -427,8 +437,10 @@ pub struct Counts {
     pub segments: usize,
     /// Channels, tombstones included.
     pub channels: usize,
-    /// Data nodes.
+    /// Data nodes and index nodes.
     pub nodes: usize,
+    /// The index nodes among them.
+    pub index_nodes: usize,
     /// Annotations.
     pub annotations: usize,
 }

@@ -41,6 +41,15 @@ pub fn check_command(told: &Command, now: Ts) -> Checked {
             let mut paths = taken.builds.iter().flat_map(|build| &build.files);
             paths.try_for_each(|file| path::check_index_path(file))
         }),
+        Command::SyncCollection(cmd) => {
+            let milvus = cmd.milvus.iter();
+            let mut names =
+                milvus.flat_map(|it| [&it.database, &it.name].into_iter().chain(&it.aliases));
+            names.try_for_each(|it| name("collection name", it, NAME_BYTES_MAX))?;
+            each(&cmd.partitions, |it| {
+                name("partition name", &it.name, NAME_BYTES_MAX)
+            })
+        }
         Command::CreateCollection(cmd) => name("collection name", &cmd.name, NAME_BYTES_MAX),
         Command::CreatePartition(cmd) => name("partition name", &cmd.name, NAME_BYTES_MAX),
         Command::RestoreCollection(cmd) => name("collection name", &cmd.name, NAME_BYTES_MAX),

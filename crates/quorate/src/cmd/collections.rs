@@ -115,6 +115,12 @@ struct CollectionView {
     properties: BTreeMap<String, String>,
     /// Rows that were removed because they had expired.
     expired_rows: u64,
+    /// Its database in Milvus.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    database: String,
+    /// Its aliases in Milvus.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    aliases: Vec<String>,
 }
 
 #[derive(Debug, Serialize)]
@@ -342,6 +348,8 @@ fn view_of(collection: Collection) -> CollectionView {
             .map(|pair| (pair.key, pair.value))
             .collect(),
         expired_rows: collection.expired_rows,
+        database: collection.database,
+        aliases: collection.aliases,
     }
 }
 
@@ -381,6 +389,10 @@ fn text_of(view: &CollectionView) -> String {
         ("channels", or_dash(view.channels.join(", "))),
         ("own settings", own::text_of(view)),
     ];
+    if !view.database.is_empty() {
+        summary.insert(1, ("database", view.database.clone()));
+        summary.insert(2, ("aliases", or_dash(view.aliases.join(", "))));
+    }
     if view.expired_rows > 0 {
         summary.push(("expired", format!("{} rows removed", view.expired_rows)));
     }

@@ -86,6 +86,7 @@ struct ClusterView {
     segments: u64,
     channels: u64,
     data_nodes: u64,
+    index_nodes: u64,
     feature_level: u32,
     /// Problems that need action.
     attention: Vec<String>,
@@ -214,6 +215,7 @@ fn view_of(answers: Answers) -> ClusterView {
         segments: best.segments,
         channels: best.channels,
         data_nodes: best.data_nodes,
+        index_nodes: best.index_nodes,
         feature_level: best.feature_level,
         attention,
         running_out: Vec::new(),
@@ -388,6 +390,9 @@ fn text_of(view: &ClusterView) -> String {
             ("channels", view.channels.to_string()),
             ("data nodes", view.data_nodes.to_string()),
         ]);
+        if view.index_nodes > 0 {
+            summary.push(("index nodes", view.index_nodes.to_string()));
+        }
     }
     let summary = format_pairs(summary);
     let columns = [

@@ -73,7 +73,8 @@ impl JobKind for IndexBuilds {
     }
 
     fn suits(node: &DataNode) -> bool {
-        node.builds_indexes()
+        // An index node that is stopping finishes the builds that it has.
+        node.builds_indexes() && !(node.is_of_milvus() && node.is_excused())
     }
 
     fn job(row: &IndexBuild) -> JobRow {

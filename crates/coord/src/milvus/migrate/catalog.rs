@@ -13,6 +13,7 @@ use quorate_rpc::proto::milvus::schema::{CollectionSchema, FieldSchema};
 
 use crate::coordinator::Coordinator;
 use crate::error::Result;
+use crate::milvus::messages::{CREATING, DELETED};
 use crate::milvus::release::{LATER_TABLES, release_of_table, written_by};
 use crate::milvus::{
     CollectionInfo, FieldIndex, MilvusKeys, PartitionInfo, decode, keys_below, keys_between,
@@ -20,10 +21,6 @@ use crate::milvus::{
 };
 use crate::wire::from_position;
 
-/// The value of a key that RootCoord has deleted.
-const DELETED: &[u8] = "\u{26fc}".as_bytes();
-/// The state of a collection or partition that is being created. It has nothing yet, and RootCoord tells of it later.
-const BEGUN: i32 = 1;
 /// What the key of a channel says that was dropped.
 const REMOVED: &[u8] = b"removed";
 /// Most unknown keys that are looked for between two known tables.
@@ -39,7 +36,7 @@ pub(super) struct StoredCollection {
 
 impl StoredCollection {
     pub fn is_dropped(&self) -> bool {
-        self.info.state > BEGUN
+        self.info.state > CREATING
     }
 
     pub fn has_partition(&self, id: i64) -> bool {
@@ -72,7 +69,7 @@ impl StoredCollection {
             id: partition.id,
             name: partition.name.clone(),
             created_at: partition.create_time,
-            dropped_at: if partition.state > BEGUN { now.0 } else { 0 },
+            dropped_at: if partition.state > CREATING { now.0 } else { 0 },
             ..Default::default()
         };
         let rows = self.partitions.iter().take(PARTITIONS_MAX);
@@ -102,7 +99,7 @@ impl Catalog {
         for table in [table::EARLY_COLLECTIONS, table::COLLECTIONS] {
             for (rest, value) in values(coordinator, keys, table).await? {
                 if let Some(info) = found.message::<CollectionInfo>(table, &rest, &value)
-                    && info.state != BEGUN
+                    && info.state != CREATING
                 {
                     let id = info.id;
                     found.collections.entry(id).or_default().info = info;
@@ -122,7 +119,7 @@ impl Catalog {
         }
         for (rest, value) in values(coordinator, keys, table::PARTITIONS).await? {
             let partition = found.message::<PartitionInfo>(table::PARTITIONS, &rest, &value);
-            let partition = partition.filter(|partition| partition.state != BEGUN);
+            let partition = partition.filter(|partition| partition.state != CREATING);
             if let Some(collection) = found.collection_of(&rest) {
                 collection.partitions.extend(partition);
             }

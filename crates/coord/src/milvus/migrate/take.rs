@@ -7,7 +7,6 @@ use futures::future::try_join_all;
 use prost::Message;
 use quorate_etcd::api::RequestOp;
 use quorate_etcd::api::request_op::Request;
-use quorate_meta::CollectionId;
 use quorate_meta::command::Command;
 use quorate_meta::pb::{self, MilvusMove};
 use quorate_rpc::proto::milvus::data::SegmentInfo;
@@ -17,6 +16,7 @@ use super::catalog::StoredCollection;
 use super::check::Verdict;
 use super::{Mover, refused, turn};
 use crate::error::{CoordError, Result};
+use crate::milvus::root_coord::Records;
 use crate::milvus::{
     Registration, decode, delete_below, found_by, is_registered, keys_below, names_below, register,
     table, write_registration,
@@ -98,13 +98,12 @@ impl Mover<'_> {
             let proposed = commands.into_iter().map(|it| self.scope.propose_fenced(it));
             try_join_all(proposed).await?;
         }
-        for stored in collections {
-            let (id, properties) = (CollectionId(stored.info.id), &stored.info.properties);
-            let settled = self.coordinator.take_over_ttl(self.scope, id, properties);
-            if let Err(error) = settled.await {
-                tracing::warn!(collection = id.0, %error, "its time to live is not taken over");
-            }
-        }
+        // Before any loop runs: a collection may forbid automatic compaction.
+        let mut records = Records::new(self.coordinator, &self.keys);
+        records.refresh(self.coordinator).await?;
+        self.coordinator
+            .sync_collections(self.scope, &records)
+            .await?;
         let indexes: Vec<pb::IndexRow> = catalog.indexes.values().cloned().collect();
         for slice in indexes.chunks(TOGETHER) {
             let indexes = slice.to_vec();

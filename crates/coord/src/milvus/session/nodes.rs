@@ -27,6 +27,15 @@ pub(super) async fn follow(
         renew(scope, running);
         coordinator.wakes().channels.notify_one();
     }
+    for node in running.iter().filter(|node| node.is_stopping) {
+        let is_known = coordinator
+            .state()
+            .node(node.id)
+            .is_some_and(|it| it.is_excused());
+        if !is_known {
+            excuse(scope, node.id, &node.name).await?;
+        }
+    }
     for some in gone.chunks(AT_ONCE) {
         try_join_all(some.iter().map(|node| remove(scope, node))).await?;
     }
@@ -41,11 +50,7 @@ pub(super) async fn remove_all(coordinator: &Coordinator, scope: &Scope) -> Etcd
         nodes.map(|node| (node.id, node.session.clone())).collect()
     };
     for (id, session) in nodes {
-        let excuse = Command::ExcuseNode(pb::ExcuseNode {
-            node_id: id.0,
-            session: session.clone(),
-        });
-        scope.propose_fenced(excuse).await?;
+        excuse(scope, id, &session).await?;
         remove(scope, &(id, session)).await?;
     }
     Ok(())
@@ -92,10 +97,19 @@ async fn add(scope: &Scope, node: &NodeSession) -> EtcdResult<()> {
     Ok(())
 }
 
+/// The node gets no more builds, and does not count as missing when it is gone.
+async fn excuse(scope: &Scope, node: DataNodeId, session: &str) -> EtcdResult<()> {
+    let (node_id, session) = (node.0, session.to_owned());
+    scope
+        .propose_fenced(Command::ExcuseNode(pb::ExcuseNode { node_id, session }))
+        .await?;
+    Ok(())
+}
+
 async fn remove(scope: &Scope, (node, session): &(DataNodeId, String)) -> EtcdResult<()> {
     let (node_id, session) = (node.0, session.clone());
     let command = Command::ExpireNode(pb::ExpireNode { node_id, session });
     scope.propose_fenced(command).await?;
-    tracing::warn!(node_id, "data node removed: the Milvus has no such node");
+    tracing::warn!(node_id, "node removed: Milvus has no session for it");
     Ok(())
 }

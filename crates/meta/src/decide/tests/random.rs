@@ -284,6 +284,19 @@ fn milvus_move_command() -> impl Strategy<Value = Command> {
             Command::StepMilvusMove(pb::StepMilvusMove { to, ids_below })
         }),
         (0u32..3).prop_map(|most| Command::ForgetMilvus(pb::ForgetMilvus { most })),
+        (FIRST_ID..FIRST_ID + 12, "[ab]").prop_map(|(id, name)| {
+            let database = "default".into();
+            let milvus = Some(pb::MilvusCollection {
+                database,
+                name,
+                ..Default::default()
+            });
+            Command::SyncCollection(pb::SyncCollection {
+                id,
+                milvus,
+                partitions: Vec::new(),
+            })
+        }),
     ]
 }
 

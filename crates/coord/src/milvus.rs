@@ -42,6 +42,6 @@ pub(crate) use prefix_copy::PrefixCopy;
 pub use registration::LEASE;
 pub(crate) use registration::{Registration, is_registered, put, register};
 pub use root_coord::{GrpcRootCoord, RootClock, RootCoord, RootCoordError};
-pub use settings::{MilvusConfig, Mode};
+pub use settings::{BucketAccess, MilvusConfig, Mode};
 pub(crate) use store::{store_root, to_storage_config};
 pub(crate) use to_keys::{index_key, segment_keys};

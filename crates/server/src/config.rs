@@ -8,6 +8,7 @@ mod calls;
 mod disk;
 mod keys;
 mod kind;
+mod milvus;
 mod own;
 mod parse;
 mod running;

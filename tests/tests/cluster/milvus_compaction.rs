@@ -1,5 +1,7 @@
 //! Compactions on Milvus's data nodes, and the files that they leave.
 
+use std::time::{Duration, SystemTime};
+
 use quorate_fakes::{FakeServer, Memory};
 use quorate_rpc::proto::milvus::common::{CompactionState, MsgBase, SegmentState, Status};
 use quorate_rpc::proto::milvus::data::data_coord_client::DataCoordClient;
@@ -7,11 +9,15 @@ use quorate_rpc::proto::milvus::data::{
     Binlog, CompactionPlan, CompactionPlanResult, CompactionSegment, CompactionStateRequest,
     CompactionStateResponse, FieldBinlog, SaveBinlogPathsRequest,
 };
+use quorate_rpc::proto::milvus::milvus::{GetCompactionPlansRequest, ManualCompactionRequest};
 use quorate_tests::ask;
 use quorate_tests::cluster::{Cluster, Options, until};
+use serde_json::json;
 
 use crate::milvus_mode::{COLLECTION, Milvus, channel_name, watch_key};
-use crate::milvus_move::{PARTITION, SEGMENT, key_of, stored, taken_over};
+use crate::milvus_move::{
+    PARTITION, SEGMENT, key_of, record, stored, stored_build, stored_copy, stored_index, taken_over,
+};
 
 const NODE: i64 = 5;
 /// Ids that the data node takes from RootCoord.
@@ -132,7 +138,7 @@ async fn has_segments(cluster: &Cluster, wanted: &[i64]) {
 
 /// Segments are compacted without an index.
 fn eager() -> Options {
-    Options::new(1, 0)
+    Options::new(1, 0).set("dataCoord.compaction.indexBasedCompaction", false)
 }
 
 // Rule 4.12
@@ -165,4 +171,155 @@ async fn deletes_saved_during_a_compaction_are_in_the_directory_of_its_output() 
         has_deltalog(&cluster, OUTPUT, after).then_some(())
     })
     .await;
+}
+
+async fn compact(cluster: &Cluster) -> i64 {
+    let request = ManualCompactionRequest {
+        collection_id: COLLECTION,
+        ..Default::default()
+    };
+    ask!(cluster, DataCoordClient.manual_compaction(request))
+        .unwrap()
+        .compaction_id
+}
+
+/// The inputs of the data node's first plan.
+async fn planned(node: &Memory<Compactor>) -> Vec<i64> {
+    let plan = until("the data node has a plan", async || {
+        node.with(|node| node.plans.first().cloned())
+    })
+    .await;
+    plan.segment_binlogs
+        .iter()
+        .map(|it| it.segment_id)
+        .collect()
+}
+
+async fn why_not(cluster: &Cluster) -> String {
+    cluster
+        .json(&["segments", "show", &SEGMENT.to_string()])
+        .await
+        .to_string()
+}
+
+/// Three small segments, of which these have an index.
+fn three_small(indexed: &[i64]) -> Vec<(String, Vec<u8>)> {
+    let mut keys = [
+        stored(),
+        stored_copy(SEGMENT + 10, 10),
+        stored_copy(SEGMENT + 20, 10),
+        vec![stored_index()],
+    ]
+    .concat();
+    keys.extend(indexed.iter().map(|id| stored_build(*id, 1)));
+    keys
+}
+
+const THREE: [i64; 3] = [SEGMENT, SEGMENT + 10, SEGMENT + 20];
+
+// Rule 7.47
+#[tokio::test]
+async fn three_small_indexed_segments_are_merged() {
+    let (cluster, milvus) = taken_over(Options::new(1, 0), &three_small(&THREE)).await;
+    let node = start_compactor(&cluster, &milvus).await;
+    assert_eq!(planned(&node).await, THREE);
+}
+
+// Rule 7.48
+#[tokio::test]
+async fn a_manual_compaction_rewrites_every_indexed_segment_and_no_other() {
+    let (cluster, milvus) = taken_over(Options::new(1, 0), &three_small(&THREE[1..2])).await;
+    let node = start_compactor(&cluster, &milvus).await;
+    assert!(
+        why_not(&cluster)
+            .await
+            .contains("its vector index is not built")
+    );
+    assert!(compact(&cluster).await > 0);
+    assert_eq!(planned(&node).await, THREE[1..2]);
+}
+
+#[tokio::test]
+async fn a_collection_can_disable_automatic_compaction_also_before_a_takeover() {
+    let disabled = [("collection.autocompaction.enabled", "false")];
+    let keys = [
+        three_small(&THREE),
+        vec![record(COLLECTION, (1, "docs"), 0, &disabled)],
+    ]
+    .concat();
+    let (cluster, milvus) = taken_over(Options::new(1, 0), &keys).await;
+    let node = start_compactor(&cluster, &milvus).await;
+    let why = why_not(&cluster).await;
+    assert!(why.contains("collection.autocompaction.enabled"), "{why}");
+    assert!(node.with(|node| node.plans.is_empty()));
+    milvus.store(record(COLLECTION, (1, "docs"), 0, &[])).await;
+    assert_eq!(planned(&node).await, THREE);
+}
+
+#[tokio::test]
+async fn a_compaction_that_leaves_no_rows_has_a_positive_target() {
+    let (cluster, milvus) = taken_over(eager(), &stored()).await;
+    let node = start_compactor(&cluster, &milvus).await;
+    save_deletes(&cluster, SEGMENT, DELTALOG).await;
+    node.with(|node| node.rows = Some(0));
+    let compaction_id = compact(&cluster).await;
+    has_segments(&cluster, &[]).await;
+    let request = GetCompactionPlansRequest { compaction_id };
+    let plans = ask!(
+        cluster,
+        DataCoordClient.get_compaction_state_with_plans(request)
+    )
+    .unwrap();
+    assert!(plans.merge_infos[0].target > 0, "{plans:?}");
+}
+
+#[tokio::test]
+async fn the_entity_expiration_is_the_ttl_of_collections_without_their_own() {
+    let options = Options::new(1, 0).set("common.entityExpiration", 3600);
+    let (cluster, milvus) = taken_over(options, &stored()).await;
+    let ttl = "collection.ttl.seconds";
+    for (own, wanted) in [
+        (None, json!("3600")),
+        (Some("7200"), json!("7200")),
+        (Some("0"), json!(null)),
+    ] {
+        let properties: Vec<_> = own.map(|own| (ttl, own)).into_iter().collect();
+        milvus
+            .store(record(COLLECTION, (1, "docs"), 0, &properties))
+            .await;
+        until("the collection has this TTL", async || {
+            let shown = cluster.json(&["collections", "show", "docs"]).await;
+            (shown["properties"][ttl] == wanted).then_some(())
+        })
+        .await;
+    }
+}
+
+// Rule 10.6
+#[tokio::test]
+async fn old_files_of_an_aborted_compaction_are_orphans() {
+    let (cluster, _) = taken_over(Options::new(1, 0), &stored()).await;
+    let write = |path: String, hours: u64| {
+        let path = cluster.object_store().join(path);
+        std::fs::create_dir_all(path.parent().unwrap()).unwrap();
+        let modified = SystemTime::now() - Duration::from_secs(hours * 3600);
+        std::fs::File::create(&path)
+            .unwrap()
+            .set_modified(modified)
+            .unwrap();
+        path
+    };
+    let output = key_of("insert_log", OUTPUT);
+    let old = write(format!("{output}/100/{DELTALOG}"), 48);
+    let young = write(format!("{output}/101/{DELTALOG}"), 1);
+    let of_another_milvus = write(
+        format!("insert_log/{OUTPUT}/{OUTPUT}/{OUTPUT}/100/{DELTALOG}"),
+        48,
+    );
+    cluster.json(&["gc", "adopt"]).await;
+    cluster.json(&["gc", "run", "--orphans"]).await;
+    assert_eq!(
+        [old.exists(), young.exists(), of_another_milvus.exists()],
+        [false, true, true]
+    );
 }

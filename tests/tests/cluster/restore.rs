@@ -1,5 +1,8 @@
 //! Drops are taken back from the command line.
 
+use quorate_rpc::proto::milvus::data::MarkSegmentsDroppedRequest;
+use quorate_rpc::proto::milvus::data::data_coord_client::DataCoordClient;
+use quorate_tests::ask;
 use quorate_tests::cluster::{Cluster, Options, curl, until};
 use serde_json::{Value, json};
 
@@ -108,4 +111,27 @@ async fn of_two_dropped_collections_of_one_name_the_id_chooses() {
     assert_eq!(code, 200, "{answer:#}");
     let shown = cluster.json(&["collections", "show", "docs"]).await;
     assert_eq!(&shown["id"], earlier, "{shown:#}");
+}
+
+#[tokio::test]
+async fn a_segment_that_a_restore_would_bring_back_cannot_be_marked_dropped() {
+    let cluster = Cluster::start(Options::new(1, 1)).await;
+    load(&cluster, &["--partition", "monday"]).await;
+    let segment = cluster.list_segments().await[0].info.clone().unwrap().id;
+    let mark = async || {
+        let request = MarkSegmentsDroppedRequest {
+            segment_ids: vec![segment],
+            ..Default::default()
+        };
+        ask!(cluster, DataCoordClient.mark_segments_dropped(request)).unwrap()
+    };
+    cluster
+        .json(&["partitions", "drop", "monday", "--collection", "docs"])
+        .await;
+    let status = mark().await;
+    assert!(status.reason.contains("restore that first"), "{status:?}");
+    cluster
+        .json(&["partitions", "restore", "monday", "--collection", "docs"])
+        .await;
+    assert_eq!(mark().await.code, 0);
 }

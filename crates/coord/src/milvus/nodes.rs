@@ -364,10 +364,15 @@ impl DataNodes for MilvusNodes {
         let (address, node) = split(endpoint);
         if node.is_some() {
             let coordinator = within(address, timeout, async { self.coordinator() }).await?;
-            let store = &coordinator.settings().object_store;
+            let settings = coordinator.settings();
+            let store = &settings.object_store;
             let root = store_root(store);
             request.index_file_prefix = format!("{root}/{}", request.index_file_prefix);
-            request.storage_config = Some(to_storage_config(store));
+            let variable = |name: &str| std::env::var(name).ok();
+            request.storage_config = settings
+                .mode
+                .milvus()
+                .map(|it| to_storage_config(store, &it.bucket, variable));
             request.current_index_version =
                 within(address, timeout, engine_version(&coordinator)).await?;
             // It keeps an earlier version of the build, and would refuse this one.

@@ -1,12 +1,10 @@
 //! The coordinator's two modes, and what differs between them.
 
 use quorate_meta::plan::PlanPolicy;
+use quorate_meta::plan::compact::Packing;
 use quorate_objects::ObjectStoreConfig;
 
 use super::store_root;
-
-/// Segments with fewer rows get no index files, as in Milvus: its index nodes cannot build every index over few rows.
-const INDEXED_ROWS_MIN: i64 = 1024;
 
 /// Whom the coordinator works for.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -18,12 +16,51 @@ pub enum Mode {
 }
 
 /// Settings that apply only while Quorate is Milvus's DataCoord.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MilvusConfig {
     /// Milvus's `etcd.rootPath`. Empty selects [`Mode::Standalone`].
     pub root_path: String,
     /// Seconds that rows live in collections without a TTL of their own (`common.entityExpiration`).
     pub entity_expiration: Option<u64>,
+    /// Only segments with a finished vector index are compacted (`dataCoord.compaction.indexBasedCompaction`).
+    pub index_based_compaction: bool,
+    /// Segments with fewer rows get no index files (`indexCoord.segment.minSegmentNumRowsToEnableIndex`).
+    pub min_indexed_rows: i64,
+    /// How index nodes reach the bucket.
+    pub bucket: BucketAccess,
+}
+
+/// What Milvus's index nodes need to know about the bucket, beyond what the replicas use themselves.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct BucketAccess {
+    /// `common.storageType`.
+    pub storage_type: String,
+    /// `minio.cloudProvider`.
+    pub cloud_provider: String,
+    /// `minio.useVirtualHost`.
+    pub use_virtual_host: bool,
+    /// `minio.useIAM`. `None`: if the replica has no permanent keys to pass on.
+    pub use_iam: Option<bool>,
+    /// `minio.iamEndpoint`.
+    pub iam_endpoint: String,
+}
+
+impl Default for MilvusConfig {
+    fn default() -> Self {
+        Self {
+            root_path: String::new(),
+            entity_expiration: None,
+            index_based_compaction: true,
+            min_indexed_rows: 1024,
+            bucket: BucketAccess {
+                storage_type: "minio".into(),
+                cloud_provider: "aws".into(),
+                use_virtual_host: false,
+                use_iam: None,
+                iam_endpoint: String::new(),
+            },
+        }
+    }
 }
 
 impl MilvusConfig {
@@ -62,7 +99,7 @@ impl Mode {
 
     /// Segments with fewer rows count as indexed without a build.
     pub(crate) fn min_indexed_rows(&self) -> i64 {
-        self.milvus().map_or(0, |_| INDEXED_ROWS_MIN)
+        self.milvus().map_or(0, |config| config.min_indexed_rows)
     }
 
     /// The prefix of the index file paths in responses. Milvus's query nodes need it; Quorate's readers add it themselves.
@@ -70,9 +107,11 @@ impl Mode {
         self.milvus().map(|_| store_root(store))
     }
 
-    /// Restricts the planners to what the nodes of this mode can do.
+    /// Gives the planners the rules of this mode. Milvus's data nodes neither sort nor cluster.
     pub fn adapt(&self, policy: &mut PlanPolicy) {
-        if self.is_milvus() {
+        if let Some(config) = self.milvus() {
+            policy.compact.packing = Packing::Milvus;
+            policy.compact.needs_index = config.index_based_compaction;
             policy.compact.sort = false;
             policy.cluster.enabled = false;
         }

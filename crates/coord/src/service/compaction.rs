@@ -164,6 +164,10 @@ impl Coordinator {
             running |= row.is_live();
             let sources = inputs_of(row);
             let targets = match row.outputs() {
+                // No row was left. Milvus names an empty, dropped segment here; no segment has the plan's id either.
+                [] if row.state() == TaskState::Completed && self.settings().mode.is_milvus() => {
+                    vec![row.id()]
+                }
                 [] => vec![NOTHING],
                 outputs => outputs.iter().map(|id| id.0).collect(),
             };

@@ -23,7 +23,7 @@ impl Coordinator {
     /// Drops segments with all their rows. One that is not there stays so.
     ///
     /// # Errors
-    /// Too many are named, or this replica does not lead. Some may be dropped by then; a repeat drops the rest.
+    /// Too many are named, one could still be restored, or this replica does not lead. Some may be dropped by then; a repeat drops the rest.
     pub async fn mark_segments_dropped(
         &self,
         request: MarkSegmentsDroppedRequest,
@@ -31,7 +31,9 @@ impl Coordinator {
         at_most(DROPS_MAX, request.segment_ids.len(), "segments")?;
         let scope = self.scope()?;
         self.barrier().await?;
-        for id in segment_ids(&request.segment_ids) {
+        let ids = segment_ids(&request.segment_ids);
+        self.check_droppable(&ids)?;
+        for id in ids {
             self.drop_segment(&scope, id).await?;
         }
         Ok(status::ok())
@@ -50,6 +52,7 @@ impl Coordinator {
         self.barrier().await?;
         let (id, wanted) = (SegmentId(request.segment_id), request.new_state());
         if wanted == SegmentState::Dropped {
+            self.check_droppable(&[id])?;
             self.drop_segment(&scope, id).await?;
         }
         let shown = self.state_of(id);
@@ -71,6 +74,23 @@ impl Coordinator {
         Ok(SetSegmentStateResponse {
             status: Some(status),
         })
+    }
+
+    /// Rejects segments that a restore of their partition or collection would bring back despite the drop.
+    fn check_droppable(&self, ids: &[SegmentId]) -> Result<()> {
+        let state = self.state();
+        let is_restorable = |id: &&SegmentId| {
+            state.kept_segment(**id).is_some() && state.healthy_segment(**id).is_none()
+        };
+        match ids.iter().find(is_restorable) {
+            Some(id) => Err(CoordError::Rejected(
+                RejectReason::IllegalState,
+                format!(
+                    "segment {id} belongs to a dropped partition or collection that can be restored; restore that first, then drop the segment"
+                ),
+            )),
+            None => Ok(()),
+        }
     }
 
     fn state_of(&self, id: SegmentId) -> Option<SegmentState> {

@@ -69,6 +69,20 @@ pub struct CompactPolicy {
     pub sort: bool,
     /// Most sorts of a collection that wait or run at a time (`sortCompactionTriggerCount`).
     pub sorts_max: usize,
+    /// Whose rules choose the segments of a merge.
+    pub packing: Packing,
+    /// Only segments with a finished vector index are rewritten (`compaction.indexBasedCompaction`).
+    pub needs_index: bool,
+}
+
+/// The rules that choose the segments of a merge.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Packing {
+    /// Few rewrites: small segments wait until they nearly fill one.
+    Quorate,
+    /// Those of Milvus 2.3.5 (`docs/rules.md` §7.47): a few small segments are enough, and a manual compaction rewrites
+    /// every segment.
+    Milvus,
 }
 
 impl Default for CompactPolicy {
@@ -89,6 +103,8 @@ impl Default for CompactPolicy {
             level0_files_max: 1000,
             sort: false,
             sorts_max: 100,
+            packing: Packing::Quorate,
+            needs_index: false,
         }
     }
 }
@@ -171,6 +187,12 @@ pub fn plan_group(
     forced: bool,
 ) -> GroupPlan {
     let mut plan = GroupPlan::default();
+    if !forced && is_auto_compaction_disabled(state, group.collection) {
+        let all = candidates(state, group, now, policy, &mut plan.skipped);
+        plan.skipped
+            .extend(all.iter().map(|it| (it.id, SkipReason::Disabled)));
+        return plan;
+    }
     let own = level0::assess(state, group, now, policy, forced, &mut plan.skipped);
     let due = own.due.or_else(|| {
         level0::groups_on(state, &group.channel)
@@ -181,7 +203,7 @@ pub fn plan_group(
             })
     });
     plan.tasks.extend(own.task);
-    let candidates = candidates(state, group, now, &mut plan.skipped);
+    let candidates = candidates(state, group, now, policy, &mut plan.skipped);
     if let Some(deletes) = due {
         let skipped = candidates
             .iter()
@@ -198,6 +220,13 @@ pub fn plan_group(
     plan
 }
 
+fn is_auto_compaction_disabled(state: &State, collection: CollectionId) -> bool {
+    let milvus = state
+        .collection(collection)
+        .and_then(|row| row.milvus.as_ref());
+    milvus.is_some_and(|it| it.auto_compaction_disabled)
+}
+
 /// The live task on a channel that hands out deletes (`level0`), or one that rewrites segments.
 fn live_on(state: &State, channel: &str, level0: bool) -> Option<i64> {
     state
@@ -212,6 +241,7 @@ fn candidates<'a>(
     state: &'a State,
     group: &CompactionGroup,
     now: Ts,
+    policy: &PlanPolicy,
     skipped: &mut Vec<(SegmentId, SkipReason)>,
 ) -> Vec<&'a Segment> {
     let key = (group.collection, group.partition, group.channel.clone());
@@ -225,6 +255,9 @@ fn candidates<'a>(
             None if segment.is_importing => skipped.push((id, SkipReason::Importing)),
             None if segment.is_damaged() => skipped.push((id, SkipReason::Damaged)),
             None if segment.dml > latest(now) => skipped.push((id, SkipReason::Future)),
+            None if policy.compact.needs_index && !state.has_built_vector_index(segment) => {
+                skipped.push((id, SkipReason::Unindexed))
+            }
             None => found.push(segment),
         }
     }
@@ -300,12 +333,17 @@ fn rewrites(
         )
     });
     skipped.extend(clustered);
+    let takes_all = forced && policy.compact.packing == Packing::Milvus;
     let (priority, rest): (Vec<_>, Vec<_>) = candidates
         .into_iter()
-        .partition(|segment| has_many_deletes(segment, policy, forced));
-    let (small, rest): (Vec<_>, Vec<_>) = rest
+        .partition(|segment| takes_all || has_many_deletes(segment, policy, forced));
+    let (small, mut rest): (Vec<_>, Vec<_>) = rest
         .into_iter()
         .partition(|segment| pack::is_small(segment, policy));
+    let packed = match policy.compact.packing {
+        Packing::Quorate => pack::pack(priority, small, policy, forced),
+        Packing::Milvus => pack::pack_as_milvus(priority, small, &mut rest, policy),
+    };
     let within = rest.iter().map(|segment| {
         (
             segment.id,
@@ -313,10 +351,11 @@ fn rewrites(
         )
     });
     skipped.extend(within);
-    let packed = pack::pack(priority, small, policy, forced);
-    let why = packed
-        .short
-        .map_or(SkipReason::NextLook, SkipReason::TooFew);
+    let too_few = match policy.compact.packing {
+        Packing::Quorate => SkipReason::TooFew,
+        Packing::Milvus => SkipReason::TooFewForMilvus,
+    };
+    let why = packed.short.map_or(SkipReason::NextLook, too_few);
     let left = packed.left.iter().map(|segment| (segment.id, why));
     skipped.extend(left);
     let worn = worn.iter().map(std::slice::from_ref);

@@ -146,7 +146,11 @@ pub fn expiring_segments<'a>(
         return Vec::new();
     }
     let inputs = plan.tasks.iter().flat_map(|task| &task.inputs);
-    let taken: BTreeSet<i64> = inputs.map(|input| input.segment_id).collect();
+    let barred = plan.skipped.iter();
+    let barred =
+        barred.filter(|(_, skip)| matches!(skip, SkipReason::Unindexed | SkipReason::Disabled));
+    let taken = inputs.map(|input| input.segment_id);
+    let taken: BTreeSet<i64> = taken.chain(barred.map(|(id, _)| id.0)).collect();
     let key = (group.collection, group.partition, group.channel.clone());
     let segments = state.flushed.get(&key).into_iter().flatten();
     segments

@@ -175,6 +175,14 @@ impl State {
         self.has_indexes(segment, index::is_vector)
     }
 
+    /// Whether the collection has a vector index, and the segment's is built.
+    pub(crate) fn has_built_vector_index(&self, segment: &Segment) -> bool {
+        let mut indexes = self
+            .indexes_of(segment.collection)
+            .filter_map(|row| row.index.as_ref());
+        indexes.any(index::is_vector) && self.has_vector_indexes(segment)
+    }
+
     fn has_indexes(&self, segment: &Segment, wanted: impl Fn(&pb::CreateIndex) -> bool) -> bool {
         self.indexes_of(segment.collection)
             .filter_map(|row| row.index.as_ref())

@@ -2,7 +2,8 @@
 
 use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey};
 
-use super::ObjectStoreConfig;
+use super::{ObjectStoreConfig, Secret};
+use crate::credentials::CredentialsFile;
 
 impl ObjectStoreConfig {
     /// Returns what others need to find the same store: the whole path of a folder, settings filled in from
@@ -28,13 +29,47 @@ impl ObjectStoreConfig {
         let has_login = public.url.contains('@') || public.endpoint.contains('@');
         (!public.url.is_empty() && !has_login).then_some(public)
     }
+
+    /// Returns the settings as another S3 client needs them, with what this process takes from the AWS tools' variables
+    /// and credentials file. Keys with a session token are left out: they expire, and do not work without it.
+    pub fn resolved(&self, variable: impl Fn(&str) -> Option<String>) -> Self {
+        let first = |names: &[&str]| {
+            names
+                .iter()
+                .find_map(|name| variable(name).filter(|it| !it.is_empty()))
+        };
+        let mut all = self.filled(&variable);
+        for (field, names) in [
+            (&mut all.endpoint, ["AWS_ENDPOINT_URL", "AWS_ENDPOINT"]),
+            (&mut all.region, ["AWS_REGION", "AWS_DEFAULT_REGION"]),
+        ] {
+            if field.is_empty() {
+                *field = first(&names).unwrap_or_default();
+            }
+        }
+        all.allow_http |= first(&["AWS_ALLOW_HTTP"]).as_deref() == Some("true");
+        if !all.access_key.is_empty() {
+            return all;
+        }
+        let keys = match first(&["AWS_ACCESS_KEY_ID"]).zip(first(&["AWS_SECRET_ACCESS_KEY"])) {
+            Some(keys) => first(&["AWS_SESSION_TOKEN"]).is_none().then_some(keys),
+            None => {
+                let file = CredentialsFile::from_env(&variable).and_then(|file| file.read().ok());
+                file.filter(|it| it.token.is_none())
+                    .map(|it| (it.key_id, it.secret_key))
+            }
+        };
+        if let Some((id, secret)) = keys {
+            (all.access_key, all.secret_key) = (id, Secret::new(secret));
+        }
+        all
+    }
 }
 
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
 
-    use super::super::Secret;
     use super::*;
 
     #[test]

@@ -168,7 +168,7 @@ fn check(
     let view = Checked {
         ok: problems.is_empty(),
         problems: problems.iter().map(ToString::to_string).collect(),
-        warnings: loaded.config.doubts(),
+        warnings: loaded.doubts(),
         missing: match starts {
             true => quorate_server::missing(&loaded.config),
             false => Vec::new(),

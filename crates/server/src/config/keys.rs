@@ -77,6 +77,7 @@ macro_rules! key {
 
 // These modules use the macro.
 mod compaction;
+mod milvus;
 mod network;
 mod nodes;
 mod objects;
@@ -90,6 +91,7 @@ pub static KEYS: LazyLock<Vec<Key>> = LazyLock::new(|| {
         .filter(|property| property.of(&policy).is_some());
     let sections = [
         replica::KEYS,
+        milvus::KEYS,
         network::KEYS,
         nodes::KEYS,
         compaction::KEYS,

@@ -207,6 +207,30 @@ impl<T, K: Kind<T>> Kind<Option<T>> for Maybe<K> {
     }
 }
 
+/// Seconds that something lives. As in Milvus, 0 or a negative number means for ever.
+pub(super) struct Lifetime;
+
+impl Describe for Lifetime {
+    fn describe(&self) -> String {
+        format!("{}; -1: for ever", Time(S).describe())
+    }
+}
+
+impl Kind<Option<u64>> for Lifetime {
+    fn read(&self, text: &str) -> Result<Option<u64>, Wrong> {
+        let text = text.trim();
+        if text.is_empty() || text.parse::<i64>().is_ok_and(|seconds| seconds <= 0) {
+            return Ok(None);
+        }
+        let time: Duration = Time(S).read(text)?;
+        Ok(Some(time.as_secs().max(1)))
+    }
+
+    fn show(&self, value: &Option<u64>) -> String {
+        value.map_or_else(|| "-1".to_owned(), |seconds| seconds.to_string())
+    }
+}
+
 /// A file or folder.
 pub(super) struct Path;
 

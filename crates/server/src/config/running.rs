@@ -153,6 +153,7 @@ impl Loaded {
             .collect();
         self.config = config;
         self.unused = new.unused;
+        self.conflicts = new.conflicts;
         self.tolerated = new.tolerated;
         for key in KEYS.iter().filter(|key| !key.needs_restart()) {
             match new.given.remove(key.name) {

@@ -9,6 +9,7 @@ use quorate_objects::open::without_login;
 
 use super::Config;
 use super::keys::{KEYS, Key, milvus_keys};
+use super::milvus;
 use super::parse::Wrong;
 use super::variables::{self, Variable, variable};
 use super::yaml::{self, Entry};
@@ -88,6 +89,21 @@ impl ConfigError {
     pub fn is_tolerated(&self) -> bool {
         matches!(self, Self::OutOfRange { .. })
     }
+
+    fn into_tolerated(self) -> Self {
+        match self {
+            Self::BadValue {
+                origin,
+                key,
+                problem,
+            } => Self::OutOfRange {
+                origin,
+                key,
+                problem,
+            },
+            other => other,
+        }
+    }
 }
 
 fn hint(nearest: &Option<&'static str>) -> String {
@@ -165,6 +181,8 @@ pub struct Loaded {
     pub unused: Vec<Unused>,
     /// Errors that do not keep a replica from starting.
     pub tolerated: Vec<ConfigError>,
+    /// Settings of Milvus in the file that do not work with Quorate as its DataCoord.
+    pub(super) conflicts: Vec<String>,
     pub(super) given: BTreeMap<&'static str, (String, Origin)>,
 }
 
@@ -203,6 +221,7 @@ pub fn read<V: Into<OsString>>(
     for Override { flag, key, value } in overrides {
         problems.extend(loaded.read_key(Origin::Flag(flag), key, value).err());
     }
+    loaded.apply_milvus_defaults();
     if problems.iter().all(ConfigError::is_tolerated) {
         problems.extend(loaded.config.validate().err());
     }
@@ -235,7 +254,11 @@ impl Loaded {
         KEYS.iter().map(|key| {
             let (value, origin) = match self.given.get(key.name) {
                 Some((text, origin)) => (shown(key, text), origin.clone()),
-                None => (key.default_text(), Origin::Default),
+                None => (
+                    self.milvus_default(key)
+                        .map_or_else(|| key.default_text(), str::to_owned),
+                    Origin::Default,
+                ),
             };
             Setting {
                 key: key.name,
@@ -244,6 +267,33 @@ impl Loaded {
                 needs_restart: key.needs_restart(),
             }
         })
+    }
+
+    /// The default that a key has only because Quorate is Milvus's DataCoord.
+    fn milvus_default(&self, key: &Key) -> Option<&'static str> {
+        let value = milvus::default_of(key.name)?;
+        let mut changed = self.config.clone();
+        key.read(&mut changed, value).ok()?;
+        // Two keys may set the same field.
+        let mut given = KEYS
+            .iter()
+            .filter(|other| self.given.contains_key(other.name));
+        let is_free = given.all(|other| other.is_same(&self.config, &changed));
+        (is_free && self.config.milvus.mode().is_milvus()).then_some(value)
+    }
+
+    fn apply_milvus_defaults(&mut self) {
+        for key in KEYS.iter() {
+            if let Some(value) = self.milvus_default(key) {
+                // It was read once already.
+                let _ = key.read(&mut self.config, value);
+            }
+        }
+    }
+
+    /// Settings that cannot work in every cluster, though they do in some.
+    pub fn doubts(&self) -> Vec<String> {
+        [self.config.doubts(), self.conflicts.clone()].concat()
     }
 
     /// The text that a key is set to; `None`: it has its default.
@@ -270,7 +320,7 @@ impl Loaded {
                 format!("{problem}; {instead} counts until that is put right")
             })
             .collect();
-        warnings.extend(self.config.doubts());
+        warnings.extend(self.doubts());
         // Variables come first: they are more often a slip than keys in a file for Milvus.
         let is_variable = |unused: &&Unused| matches!(unused.origin, Origin::Variable(_));
         let variables = self.unused.iter().filter(is_variable);
@@ -387,7 +437,17 @@ impl Loaded {
         let section = name.split('.').next().unwrap_or_default();
         let is_ours = ["quorate", "dataCoord"].contains(&section);
         let meaning = in_milvus(&name);
+        let conflict = value
+            .as_deref()
+            .and_then(|value| milvus::conflict(&name, value));
+        self.conflicts.extend(conflict);
         match value {
+            Some(value) if !is_ours && KEYS.iter().any(|key| key.name == name) => {
+                // Earlier releases ignored it, and an upgrade must not stop a replica.
+                return self
+                    .read_key(origin, &name, &value)
+                    .map_err(ConfigError::into_tolerated);
+            }
             Some(value) if is_ours && meaning.is_none() => {
                 return self.read_key(origin, &name, &value);
             }

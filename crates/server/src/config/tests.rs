@@ -550,3 +550,90 @@ pub(crate) fn with_rows(text: &str, heading: &str, rows: impl Iterator<Item = St
     let rest: String = lines.skip_while(is_row).collect();
     [before, heading, ruler, &rows.collect::<String>(), &rest].concat()
 }
+
+fn read_text(text: &str) -> (Loaded, Vec<ConfigError>) {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(file.path(), text).unwrap();
+    read(Some(file.path()), Vec::<(String, String)>::new(), &[])
+}
+
+const WITH_MILVUS: &str = "quorate: {milvus: {rootPath: by-dev}, listen: {etcd: '127.0.0.1:2379'}, objectStore: {url: /files}}\n";
+
+#[test]
+fn with_milvus_the_defaults_are_those_of_milvus_unless_they_are_set() {
+    let values = |text: &str| {
+        let (loaded, problems) = read_text(text);
+        assert_eq!(problems, []);
+        let shown = loaded
+            .settings()
+            .find(|it| it.key == "dataCoord.segment.sealProportion");
+        let policy = loaded.config.coordinator().policy;
+        let scan = policy.compaction.scan_interval.as_secs();
+        (
+            shown.unwrap().value,
+            policy.plan.segment.seal_permille,
+            scan,
+            policy.plan.compact.needs_index,
+        )
+    };
+    assert_eq!(
+        values("dataCoord: {compaction: {indexBasedCompaction: true}}"),
+        ("0.9".into(), 900, 600, false)
+    );
+    assert_eq!(values(WITH_MILVUS), ("0.23".into(), 230, 60, true));
+    let set = "dataCoord: {segment: {sealProportion: 0.9}, compaction: {global: {interval: 600}}}";
+    assert_eq!(
+        values(&format!("{WITH_MILVUS}{set}")),
+        ("0.9".into(), 900, 600, true)
+    );
+
+    let (loaded, _) = read_text(WITH_MILVUS);
+    for (key, value) in super::milvus::DEFAULTS {
+        assert!(
+            loaded
+                .settings()
+                .any(|it| it.key == key && it.value == value),
+            "{key}"
+        );
+    }
+}
+
+#[test]
+fn settings_of_milvus_are_honored_or_named() {
+    let text = "common: {entityExpiration: 5}\nminio: {address: a, useIAM: maybe}\ndataNode: {timetick: {byRPC: false}}\n";
+    let (loaded, problems) = read_text(text);
+    assert_eq!(loaded.config.milvus.entity_expiration, Some(5));
+    assert!(
+        problems.len() == 1 && problems[0].is_tolerated(),
+        "{problems:?}"
+    );
+    assert!(loaded.unused.iter().any(|it| it.name == "minio.address"));
+    let doubts = loaded.doubts();
+    assert!(
+        doubts[0].contains("dataNode.timetick.byRPC must be true"),
+        "{doubts:?}"
+    );
+    let (loaded, _) =
+        read_text("common: {entityExpiration: -1}\ndataNode: {timetick: {byRPC: true}}\n");
+    assert_eq!(
+        (loaded.config.milvus.entity_expiration, loaded.doubts()),
+        (None, vec![])
+    );
+}
+
+#[test]
+fn the_documentation_has_the_defaults_with_milvus() {
+    let rows = super::milvus::DEFAULTS.map(|(name, value)| {
+        let usual = KEYS
+            .iter()
+            .find(|key| key.name == name)
+            .unwrap()
+            .default_text();
+        format!("| `{name}` | {value} | {usual} |\n")
+    });
+    let tables = [(
+        "| key | default with Milvus | default otherwise |\n",
+        rows.into(),
+    )];
+    assert_documented("../../docs/milvus-settings.md", &tables);
+}

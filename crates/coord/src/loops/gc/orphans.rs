@@ -8,13 +8,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures::StreamExt;
+use quorate_meta::model::channel::belongs_to_served_milvus;
 use quorate_meta::plan::gc::{ObjectRef, ObjectStatus, object_status};
 use quorate_meta::{CollectionId, SegmentId, State, Ts};
 use quorate_objects::path::FOLDERS;
 use quorate_planted::planted;
 
 use super::object_name::ObjectName;
-use super::{Gc, GcTotals, SLICE, ms, store_failed};
+use super::{Gc, GcTotals, SLICE, StoreOwnership, ms, store_failed};
 use crate::error::Result;
 
 /// Objects checked after one read barrier.
@@ -199,6 +200,8 @@ async fn judge(
         true => gc.lead().await?,
         false => gc.confirm().await?,
     };
+    let is_own = matches!(*gc.scope.owner.lock(), Some(StoreOwnership::Own(_)));
+    let collects_milvus = is_own && !finds_any && gc.coordinator.settings().mode.is_milvus();
     let mut unknown = Vec::new();
     let mut to_compare: BTreeMap<SegmentId, Vec<Candidate>> = BTreeMap::new();
     {
@@ -210,12 +213,17 @@ async fn judge(
                     _ => unknown.push(candidate),
                 },
                 ObjectName::Unreadable => {}
-                ObjectName::Known { segment, .. }
-                    if !finds_any && is_paused(&state, &candidate.name, segment, now) => {}
+                ObjectName::Known { .. }
+                    if !finds_any && is_paused(&state, &candidate.name, now) => {}
                 ObjectName::Known {
                     object, segment, ..
                 } => match object_status(&state, &object) {
                     ObjectStatus::Yes => {}
+                    ObjectStatus::Foreign
+                        if collects_milvus && is_left_by_milvus(&state, &candidate.name) =>
+                    {
+                        unknown.push(candidate)
+                    }
                     ObjectStatus::SegmentUnknown => unknown.push(candidate),
                     ObjectStatus::Foreign => scan.foreign += 1,
                     ObjectStatus::AskSegment => {
@@ -256,14 +264,34 @@ async fn judge(
     Ok(unknown)
 }
 
-/// Whether collection is paused for the collection an object belongs to.
-fn is_paused(state: &State, name: &ObjectName, segment: SegmentId, now: Ts) -> bool {
-    let told = match name {
-        ObjectName::Known { collection, .. } => *collection,
-        _ => None,
+/// The collection that an object belongs to, by its path or by its segment.
+fn collection_of(state: &State, name: &ObjectName) -> Option<CollectionId> {
+    let ObjectName::Known {
+        collection,
+        segment,
+        ..
+    } = *name
+    else {
+        return None;
     };
-    let collection = told
-        .map(CollectionId)
-        .or_else(|| state.segment(segment).map(|segment| segment.collection));
-    collection.is_some_and(|collection| state.gc_pause(collection, now).is_some())
+    let of_segment = || state.segment(segment).map(|segment| segment.collection);
+    collection.map(CollectionId).or_else(of_segment)
+}
+
+/// Whether collection is paused for the collection an object belongs to.
+fn is_paused(state: &State, name: &ObjectName, now: Ts) -> bool {
+    collection_of(state, name).is_some_and(|id| state.gc_pause(id, now).is_some())
+}
+
+/// Whether an unknown object with an id from RootCoord is left over from work on one of Milvus's collections. A running
+/// compaction also writes under such ids.
+fn is_left_by_milvus(state: &State, name: &ObjectName) -> bool {
+    let row = collection_of(state, name).and_then(|id| state.collection(id));
+    row.is_some_and(|row| {
+        belongs_to_served_milvus(row)
+            && !state.is_milvus_moving()
+            && state
+                .live_compactions()
+                .all(|task| task.plan.collection_id != row.id)
+    })
 }

@@ -217,7 +217,7 @@ pub fn plan_clustering(
     if let Some(skip) = goes_first(state, group, now, policy) {
         return Err(Unclustered::Blocked(skip));
     }
-    let mut inputs = candidates(state, group, now, &mut Vec::new());
+    let mut inputs = candidates(state, group, now, policy, &mut Vec::new());
     is_due(&inputs, now, own, forced)?;
     inputs.sort_by_key(|segment| (segment.clustered_at, segment.id));
     inputs.truncate(INPUTS_MAX);

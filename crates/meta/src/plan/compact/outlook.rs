@@ -36,7 +36,7 @@ pub fn outlook(
     let deletes = deletes.filter(|task| task.kind == CompactionKind::Level0);
     let deletes = deletes.map(|task| PossibleCompaction { task, why: None });
     // Rewrites are listed even while deletes exclude them on the channel.
-    let unheld = candidates(state, group, now, &mut Vec::new());
+    let unheld = candidates(state, group, now, policy, &mut Vec::new());
     let rewrites = rewrites(group, unheld, now, policy, false, &mut Vec::new()).into_iter();
     let rewrites = rewrites.map(|task| {
         let first = task.inputs.first();

@@ -123,6 +123,72 @@ pub(super) fn pack<'a>(
     }
 }
 
+/// Packs like Milvus 2.3.5. Segments that end up in a bucket are taken out of `others`.
+///
+/// 1. Each priority segment takes other priority segments along, then small ones, as far as they fit.
+/// 2. Small ones are merged if there are enough of them, or if at least two nearly fill a segment.
+/// 3. Small ones that are left are squeezed into these buckets, or else into one of `others`.
+pub(super) fn pack_as_milvus<'a>(
+    mut priority: Vec<&'a Segment>,
+    mut small: Vec<&'a Segment>,
+    others: &mut Vec<&'a Segment>,
+    policy: &PlanPolicy,
+) -> Packed<'a> {
+    let order = |segment: &&Segment| (Reverse(fullness(segment, policy)), segment.id);
+    priority.sort_by_key(order);
+    small.sort_by_key(order);
+    let mut buckets = Vec::new();
+    while !priority.is_empty() {
+        let mut bucket = Bucket::new(Some(priority.remove(0)));
+        if buckets.len() < TASKS_MAX {
+            bucket.fill(&mut priority, 1000, policy);
+            bucket.fill(&mut small, 1000, policy);
+        }
+        buckets.push(bucket);
+    }
+    let compact = &policy.compact;
+    let full = u64::from(compact.full_permille.max(compact.small_permille));
+    let (mut left, mut short) = (Vec::new(), None);
+    while !small.is_empty() && buckets.len() < TASKS_MAX {
+        // The fullest one, with the emptiest ones.
+        let mut bucket = Bucket::new(Some(small.remove(0)));
+        small.reverse();
+        bucket.fill(&mut small, 1000, policy);
+        small.reverse();
+        let (inputs, fill_permille) = (bucket.inputs.len(), bucket.load.permille(policy));
+        if inputs >= compact.merge_inputs_min || (inputs > 1 && fill_permille > full) {
+            buckets.push(bucket);
+            continue;
+        }
+        left.extend(bucket.inputs);
+        short = Some(Fit {
+            segments: inputs,
+            segments_min: compact.merge_inputs_min,
+            fill_permille,
+            fill_permille_min: full,
+        });
+    }
+    let expanded = u64::from(compact.expansion_permille);
+    for bucket in buckets.iter_mut().take(TASKS_MAX) {
+        bucket.fill(&mut left, expanded, policy);
+    }
+    others.sort_by_key(|segment| Reverse(order(segment)));
+    others.retain(|segment| {
+        let mut bucket = Bucket::new(Some(segment));
+        bucket.fill(&mut left, expanded, policy);
+        let is_alone = bucket.inputs.len() == 1;
+        if !is_alone {
+            buckets.push(bucket);
+        }
+        is_alone
+    });
+    Packed {
+        buckets: buckets.into_iter().map(|bucket| bucket.inputs).collect(),
+        short: short.filter(|_| small.is_empty()),
+        left: [left, small].concat(),
+    }
+}
+
 /// Buckets of small segments alone, and what was not enough for another one. A bucket is worth its writing when it
 /// becomes nearly full or holds as many as it may; with very many small ones, or by hand, a part-filled one will do.
 fn own_buckets<'a>(

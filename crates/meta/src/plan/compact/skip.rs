@@ -19,6 +19,10 @@ pub enum SkipReason {
     Future,
     /// A bulk insert that has not ended has filled it.
     Importing,
+    /// Its vector index is not built, and compaction waits for that.
+    Unindexed,
+    /// Its collection has automatic compaction disabled in Milvus.
+    Disabled,
     /// This live task has it.
     Held(i64),
     /// This live task on the channel excludes it.
@@ -31,6 +35,8 @@ pub enum SkipReason {
     Clustered(SegmentFill),
     /// Small, but there are too few to fill a segment.
     TooFew(Fit),
+    /// Small, but there are too few by Milvus's rules.
+    TooFewForMilvus(Fit),
     /// Level zero: there are too few deletes yet.
     NotEnough(LevelZeroDeletes),
     /// Level zero: it has no position.
@@ -131,6 +137,20 @@ impl fmt::Display for SkipReason {
             Self::Damaged => f.write_str("its numbers of rows or bytes cannot be true"),
             Self::Future => f.write_str("its last position lies in the future"),
             Self::Importing => f.write_str("the bulk insert that fills it has not ended"),
+            Self::Unindexed => f.write_str(
+                "its vector index is not built (dataCoord.compaction.indexBasedCompaction)",
+            ),
+            Self::Disabled => {
+                f.write_str("its collection has collection.autocompaction.enabled set to false")
+            }
+            Self::TooFewForMilvus(fit) => write!(
+                f,
+                "too few small segments: {} with {} of a whole one; a merge takes {}, or two with more than {}",
+                fit.segments,
+                format_permille(fit.fill_permille),
+                fit.segments_min,
+                format_permille(fit.fill_permille_min)
+            ),
             Self::Held(plan) => write!(f, "compaction {plan} has it"),
             Self::Excluded(plan) => write!(f, "compaction {plan} on its channel has to end first"),
             Self::DeletesFirst(deletes) => write!(
@@ -221,6 +241,8 @@ impl PlanReason for SkipReason {
         match self {
             Self::Damaged | Self::Future => &["1.7"],
             Self::Importing => &["1.8"],
+            Self::Unindexed | Self::Disabled => &["7.48"],
+            Self::TooFewForMilvus(_) => &["7.47"],
             Self::Held(_) => &["7.2"],
             Self::Excluded(_) => &["7.6"],
             Self::DeletesFirst(_) => &["7.3", "7.6"],
@@ -255,7 +277,7 @@ impl PlanReason for SkipReason {
                 fill.deleted_permille,
                 fill.delete_ratio_permille,
             )],
-            Self::TooFew(fit) => vec![
+            Self::TooFew(fit) | Self::TooFewForMilvus(fit) => vec![
                 Measure::new("small_segments", fit.segments, fit.segments_min),
                 Measure::new("fill_permille", fit.fill_permille, fit.fill_permille_min),
             ],

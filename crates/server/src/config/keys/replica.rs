@@ -3,7 +3,7 @@
 use super::Key;
 use crate::config::ETCD_REQUEST_BYTES_MAX;
 use crate::config::disk::RESERVE_MIN;
-use crate::config::kind::{MANY, Path, SIZE, Text, Time, count, size_from, size_within};
+use crate::config::kind::{MANY, Path, SIZE, Time, count, size_from, size_within};
 use crate::config::parse::{H, MS, S};
 
 pub(super) static KEYS: &[Key] = &[
@@ -167,12 +167,5 @@ pub(super) static KEYS: &[Key] = &[
         Time(S),
         policy.token_ttl,
         "how long request tokens are remembered"
-    ),
-    key!(
-        "quorate.milvus.rootPath",
-        AtOnce,
-        Text,
-        milvus.root_path,
-        "etcd.rootPath of the Milvus whose metadata is in this cluster, and whose DataCoord this cluster then is; without it Milvus uses its own"
     ),
 ];

@@ -40,13 +40,19 @@ pub enum Alarm {
     Settings,
     /// This cluster is to be the DataCoord of a Milvus, and something is in the way.
     Milvus,
+    /// None of Milvus's data nodes can take a channel.
+    ChannelStuck,
+    /// One of Milvus's data nodes has a channel, and reports no time ticks for it.
+    NoTimeTicks,
+    /// Milvus's index nodes do not build an index.
+    IndexStuck,
     /// A background task panicked not long ago.
     Task,
 }
 
 impl Alarm {
     /// All alarms.
-    pub const ALL: [Self; 16] = [
+    pub const ALL: [Self; 19] = [
         Self::DiskLow,
         Self::DiskSlow,
         Self::ReadOnly,
@@ -62,6 +68,9 @@ impl Alarm {
         Self::AddressChanged,
         Self::Settings,
         Self::Milvus,
+        Self::ChannelStuck,
+        Self::NoTimeTicks,
+        Self::IndexStuck,
         Self::Task,
     ];
 
@@ -77,6 +86,9 @@ impl Alarm {
                 | Self::SlowObjectStore
                 | Self::Clock
                 | Self::Milvus
+                | Self::ChannelStuck
+                | Self::NoTimeTicks
+                | Self::IndexStuck
         )
     }
 
@@ -98,6 +110,9 @@ impl Alarm {
             Self::AddressChanged => "address-changed",
             Self::Settings => "settings",
             Self::Milvus => "milvus",
+            Self::ChannelStuck => "channel-stuck",
+            Self::NoTimeTicks => "no-time-ticks",
+            Self::IndexStuck => "index-stuck",
             Self::Task => "task",
         }
     }

@@ -59,6 +59,7 @@ pub(crate) fn add_all(coordinator: &Arc<Coordinator>, scope: &Arc<Scope>, loops:
     add!("milvus", milvus::session::run);
     add_settled!("deltalog-copies", milvus::deltalogs::sweep);
     add_settled!("milvus-collections", milvus::root_coord::collections::run);
+    add_settled!("milvus-stuck", milvus::stuck::run);
     add!("root-coord", milvus::root_coord::follow::run);
     if let Some(interval) = coordinator.settings().snapshot.schedule {
         add!("snapshots", move |coordinator, scope| {

@@ -5,12 +5,14 @@
 //! - `session.rs`: registers the leader in Milvus's session keys, and follows Milvus's nodes.
 //! - `nodes.rs`: requests to those nodes. Data nodes receive their channels through keys.
 //! - `root_coord.rs`: what only RootCoord knows: the time, and the collections.
+//! - `stuck.rs`: alarms for work that these nodes do not get done.
 //! - `migrate.rs`: takes over the metadata of Milvus's own DataCoord, and hands it back.
 
 mod calls;
 pub(crate) mod deltalogs;
 mod from_keys;
 pub(crate) mod import;
+mod index_nodes;
 mod keys;
 pub(crate) mod late_deletes;
 mod messages;
@@ -26,6 +28,7 @@ pub(crate) mod root_coord;
 pub(crate) mod session;
 mod settings;
 mod store;
+pub(crate) mod stuck;
 mod to_keys;
 
 pub(crate) use calls::{
@@ -33,6 +36,7 @@ pub(crate) use calls::{
     write_registration,
 };
 pub(crate) use from_keys::{SegmentKeys, decode, taken_index, taken_segment};
+pub(crate) use index_nodes::IndexSlots;
 pub(crate) use keys::{MilvusKeys, NodeSession, running_nodes, server_id, session_address, table};
 pub(crate) use messages::{CollectionInfo, FieldIndex, PartitionInfo, SegmentIndex};
 pub(crate) use nodes::MilvusNodes;

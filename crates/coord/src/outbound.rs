@@ -19,7 +19,7 @@ use quorate_rpc::proto::milvus::data::{
     SyncSegmentsRequest,
 };
 use quorate_rpc::proto::milvus::index::{
-    AnalyzeRequest, AnalyzeResult, CreateJobRequest, IndexTaskInfo,
+    AnalyzeRequest, AnalyzeResult, CreateJobRequest, GetJobStatsResponse, IndexTaskInfo,
 };
 
 pub use grpc::GrpcDataNodes;
@@ -55,7 +55,7 @@ pub(crate) fn base_for(node: DataNodeId) -> Option<MsgBase> {
 
 /// Why a call to a data node failed. Loops do not repeat it: their next round is the retry.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("data node {address}: {problem}")]
+#[error("node {address}: {problem}")]
 pub struct NodeError {
     /// The endpoint that was called.
     pub address: String,
@@ -66,7 +66,7 @@ pub struct NodeError {
 fn not_of_milvus(address: &str) -> NodeError {
     NodeError {
         address: address.to_owned(),
-        problem: "it is no data node of a Milvus".into(),
+        problem: "it is not one of Milvus's nodes".into(),
     }
 }
 
@@ -192,6 +192,15 @@ pub trait DataNodes: Send + Sync + 'static {
         _request: SyncSegmentsRequest,
         _timeout: Duration,
     ) -> Result<(), NodeError> {
+        Err(not_of_milvus(address))
+    }
+
+    /// Asks one of Milvus's index nodes for its slots, and whether it has a disk.
+    async fn job_stats(
+        &self,
+        address: &str,
+        _timeout: Duration,
+    ) -> Result<GetJobStatsResponse, NodeError> {
         Err(not_of_milvus(address))
     }
 

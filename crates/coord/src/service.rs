@@ -36,6 +36,7 @@ pub use handoff::HandoffStream;
 pub use running_out::Deadline;
 pub use snapshot::SnapshotStream;
 pub(crate) use system_info::NodeInfos;
+pub use system_info::resident_bytes;
 
 /// Limits on what one request may hold, explained in `docs/limits.md`.
 pub mod limits {

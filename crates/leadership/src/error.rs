@@ -35,6 +35,9 @@ pub enum CoordError {
     /// No index has the requested name.
     #[error("index not found[indexName={0}]")]
     IndexNotFound(String),
+    /// No index node can build an index of this type.
+    #[error("index type not supported[indexType={0}]")]
+    IndexNotSupported(String),
     /// No such access token.
     #[error("there is no token {0}; `quorate tokens list` shows those there are")]
     TokenNotFound(String),
@@ -57,6 +60,7 @@ impl CoordError {
             Self::Invalid(_) | Self::TokenNotFound(_) => Code::ParameterInvalid,
             Self::Internal(_) => Code::ServiceInternal,
             Self::IndexNotFound(_) => Code::IndexNotFound,
+            Self::IndexNotSupported(_) => Code::IndexNotSupported,
             Self::Unreachable(_) => Code::NodeNotAvailable,
             Self::Rejected(reason, _) => match reason {
                 RejectReason::CollectionNotFound => Code::CollectionNotFound,

@@ -94,6 +94,13 @@ fn row_of<R>(request: &Request<R>) -> Option<&'static Call> {
     request.extensions().get::<&'static Call>().copied()
 }
 
+/// Whether one of Milvus's components sent a request: their clients add these headers.
+fn is_from_milvus<R>(request: &Request<R>) -> bool {
+    ["serverid", "cluster"]
+        .into_iter()
+        .any(|header| request.metadata().contains_key(header))
+}
+
 fn senseless(problem: String) -> Status {
     CoordError::Invalid(problem).to_grpc()
 }
@@ -126,7 +133,7 @@ macro_rules! milvuss {
     ($self:ident, $request:ident, $method:ident, |$status:ident| $body:expr) => {{
         let coordinator = $self.host.coordinator()?;
         coordinator
-            .check_serves_milvus()
+            .check_serves_milvus(is_from_milvus(&$request))
             .map_err(|error| error.to_grpc())?;
         let answer = coordinator.$method($request.into_inner()).await;
         match answer.map_err(crate::stale::stale_read_error) {

@@ -26,6 +26,7 @@ use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
+use tonic::codec::CompressionEncoding;
 use tonic::service::{InterceptorLayer, Routes};
 use tower::ServiceBuilder;
 
@@ -170,7 +171,8 @@ async fn serve_clients(
             .register_encoded_file_descriptor_set(descriptors)
     };
     let routes = Routes::new(health)
-        .add_service(sized!(DataCoordServer))
+        // Milvus sends zstd with grpc.client.compressionEnabled.
+        .add_service(sized!(DataCoordServer).accept_compressed(CompressionEncoding::Zstd))
         .add_service(sized!(CollectionsServer))
         .add_service(sized!(OracleServer))
         .add_service(sized!(NodesServer))

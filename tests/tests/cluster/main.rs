@@ -32,6 +32,7 @@ mod indexes;
 mod leaderless;
 mod lost_lines;
 mod members;
+mod milvus_channels;
 mod milvus_compaction;
 mod milvus_indexes;
 mod milvus_methods;

@@ -10,7 +10,8 @@ use quorate_rpc::proto::etcd as api;
 use quorate_rpc::proto::milvus::common::StateCode;
 use quorate_rpc::proto::milvus::data::data_coord_client::DataCoordClient;
 use quorate_rpc::proto::milvus::data::{
-    ChannelWatchInfo, ChannelWatchState, GetRecoveryInfoRequestV2, WatchChannelsRequest,
+    ChannelWatchInfo, ChannelWatchState, GetRecoveryInfoRequestV2, ReportDataNodeTtMsgsRequest,
+    WatchChannelsRequest,
 };
 use quorate_rpc::proto::milvus::milvus::{
     CheckHealthRequest, ComponentInfo, ComponentStates, GetComponentStatesRequest,
@@ -23,6 +24,7 @@ use quorate_tests::cluster::{Cluster, Options, PATIENCE, Signal, small_schema, u
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
+use tonic::codec::CompressionEncoding;
 use tonic::transport::{Channel, Endpoint};
 
 use crate::own_reads::is_of_leader;
@@ -143,6 +145,16 @@ impl Milvus {
 
     /// Answers an order as data nodes do: only if the key was written once.
     pub(super) async fn answer(&self, key: &str, order: ChannelWatchInfo) {
+        self.answer_with(key, order, ChannelWatchState::WatchSuccess)
+            .await;
+    }
+
+    pub(super) async fn answer_with(
+        &self,
+        key: &str,
+        order: ChannelWatchInfo,
+        state: ChannelWatchState,
+    ) {
         let key = Bytes::from(format!("{KEYS}{key}"));
         let unchanged = api::Compare {
             result: CompareResult::Equal.into(),
@@ -152,7 +164,7 @@ impl Milvus {
             ..Default::default()
         };
         let watched = ChannelWatchInfo {
-            state: ChannelWatchState::WatchSuccess.into(),
+            state: state.into(),
             ..order
         };
         let put = Request::RequestPut(api::PutRequest {
@@ -231,9 +243,16 @@ pub(super) async fn has_nodes(cluster: &Cluster, nodes: &[&Nodes]) {
 
 /// Waits until the alarm about the Milvus has this text; with `None`, until there is no such alarm.
 pub(super) async fn alarm(cluster: &Cluster, says: Option<&str>) {
+    alarm_named(cluster, "milvus", says).await;
+}
+
+/// Waits until an alarm has this text; with `None`, until it is off.
+pub(super) async fn alarm_named(cluster: &Cluster, name: &str, says: Option<&str>) {
     until("the alarm comes or goes", async || {
         let alarms = cluster.status(0).await?.alarms;
-        let alarm = alarms.iter().find(|alarm| alarm.starts_with("milvus:"));
+        let alarm = alarms
+            .iter()
+            .find(|alarm| alarm.starts_with(&format!("{name}:")));
         let fits = match (alarm, says) {
             (Some(alarm), Some(says)) => alarm.contains(says),
             (alarm, says) => alarm.is_none() && says.is_none(),
@@ -515,6 +534,7 @@ async fn the_milvus_is_told_the_load_of_its_nodes_and_which_do_not_work() {
     let lease = milvus.grant().await;
     let load = json!({
         "id": 5,
+        "system_info": { "deploy_mode": "STANDALONE" },
         "quota_metrics": { "Hms": { "memory_usage": 7 }, "Fgm": { "MinFlowGraphTt": u64::MAX } },
     });
     let answers = working(&load);
@@ -524,6 +544,20 @@ async fn the_milvus_is_told_the_load_of_its_nodes_and_which_do_not_work() {
     assert_eq!(data, load);
     assert_eq!(index["name"], "indexnode5");
     assert_eq!(index["has_error"], true);
+
+    let request = GetMetricsRequest {
+        request: r#"{"metric_type":"system_info"}"#.to_owned(),
+        ..GetMetricsRequest::default()
+    };
+    let topology = ask!(cluster, DataCoordClient.get_metrics(request))
+        .unwrap()
+        .response;
+    let own = &serde_json::from_str::<Value>(&topology).unwrap()["cluster"]["self"];
+    assert_eq!(own["system_info"]["deploy_mode"], "STANDALONE");
+    for figure in ["cpu_core_count", "memory", "memory_usage"] {
+        assert!(own["hardware_infos"][figure].as_u64() > Some(0), "{own}");
+    }
+    assert!(own["system_info"]["system_version"].is_string() && own["created_time"].is_string());
 
     let health = async || {
         let asked = ask!(cluster, DataCoordClient.check_health(CheckHealthRequest {}));
@@ -538,4 +572,23 @@ async fn the_milvus_is_told_the_load_of_its_nodes_and_which_do_not_work() {
         (!told.is_healthy && told.reasons.iter().any(names)).then_some(())
     })
     .await;
+}
+
+#[tokio::test]
+async fn requests_compressed_with_zstd_are_served_by_every_replica() {
+    let cluster = serving(3).await;
+    found_at_leader(&cluster).await;
+    for replica in 0..3 {
+        let client = DataCoordClient::new(cluster.plain(replica).await);
+        let mut client = client.send_compressed(CompressionEncoding::Zstd);
+        // One is forwarded on a stream that requests share, the other alone.
+        let ticks = ReportDataNodeTtMsgsRequest {
+            msgs: vec![Default::default()],
+            ..Default::default()
+        };
+        let status = client.report_data_node_tt_msgs(ticks).await.unwrap();
+        assert_eq!(status.into_inner().code, 0);
+        let health = client.check_health(CheckHealthRequest {}).await.unwrap();
+        assert!(health.into_inner().is_healthy);
+    }
 }

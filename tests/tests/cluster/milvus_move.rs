@@ -4,8 +4,9 @@ use prost_reflect::prost::Message;
 use prost_reflect::prost::encoding::{int64, message, string};
 use quorate_rpc::proto::milvus::common::KeyValuePair;
 use quorate_rpc::proto::milvus::common::SegmentState;
+use quorate_rpc::proto::milvus::data::data_coord_client::DataCoordClient;
 use quorate_rpc::proto::milvus::data::{Binlog, FieldBinlog, SegmentInfo};
-use quorate_rpc::proto::milvus::index::IndexInfo;
+use quorate_rpc::proto::milvus::index::{DescribeIndexRequest, IndexInfo};
 use quorate_rpc::proto::milvus::msg::MsgPosition;
 use quorate_rpc::proto::quorate::admin::admin_client::AdminClient;
 use quorate_rpc::proto::quorate::admin::{
@@ -303,4 +304,26 @@ async fn a_running_milvus_is_taken_over_and_given_back() {
             "{name}"
         );
     }
+}
+
+#[tokio::test]
+async fn a_component_that_was_idle_during_the_rollback_is_sent_away() {
+    let (mut cluster, _) = taken_over(Options::new(1, 0), &stored()).await;
+    move_all(&cluster, true).await;
+    restart_with(&mut cluster, "").await;
+    let mut client = DataCoordClient::new(cluster.plain(0).await);
+    let describe = || DescribeIndexRequest {
+        collection_id: COLLECTION,
+        ..Default::default()
+    };
+    let mut from_milvus = tonic::Request::new(describe());
+    from_milvus
+        .metadata_mut()
+        .insert("serverid", "7".parse().unwrap());
+    let error = client.describe_index(from_milvus).await.unwrap_err();
+    assert_eq!(error.code(), tonic::Code::Unavailable);
+    client
+        .describe_index(describe())
+        .await
+        .expect("other clients are served");
 }

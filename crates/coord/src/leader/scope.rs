@@ -25,7 +25,7 @@ use super::speed_monitor::SpeedMonitor;
 use super::ticked_channels::TickedChannels;
 use crate::loops::gc::StoreOwnership;
 use crate::metrics::Flushes;
-use crate::milvus::RootClock;
+use crate::milvus::{IndexSlots, RootClock};
 use crate::service::NodeInfos;
 use crate::settings::LeaderPolicy;
 use crate::shared_answer::SharedAnswer;
@@ -101,6 +101,8 @@ pub struct Scope {
     pub milvus_step: tokio::sync::Mutex<()>,
     /// Whether such a move is under way; loops that would change the metadata wait for its end.
     pub moves_milvus: watch::Sender<bool>,
+    /// How many builds each of Milvus's index nodes runs at a time.
+    pub(crate) index_slots: IndexSlots,
     /// Wakes the sweep that copies deltalogs to the segments of Milvus.
     pub(crate) uncopied_deltalogs: tokio::sync::Notify,
     node_lease: Duration,
@@ -142,6 +144,7 @@ impl Scope {
             lease_clock,
             milvus_step: tokio::sync::Mutex::default(),
             moves_milvus: watch::Sender::new(moves_milvus),
+            index_slots: IndexSlots::default(),
             uncopied_deltalogs: tokio::sync::Notify::new(),
             node_lease: policy.node_lease,
             epoch,

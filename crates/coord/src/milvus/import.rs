@@ -149,9 +149,11 @@ impl Coordinator {
         let endpoint = registered_endpoint(&owner);
         let nodes = self.data_nodes();
         let place = match nodes.add_import_segment(&endpoint, add, ADD_TIMEOUT).await {
-            Ok(place) if place.is_empty() => {
-                return later(&"its data node does not know where the channel is");
-            }
+            // From Milvus 2.3.6 on, data nodes send none.
+            Ok(place) if place.is_empty() => match self.checkpoint_id(&request.channel_name) {
+                Some(place) => place,
+                None => return later(&"its channel has no position yet"),
+            },
             Ok(place) => place,
             Err(problem) => return later(&problem),
         };
@@ -167,6 +169,13 @@ impl Coordinator {
             Err(CoordError::Rejected(RejectReason::ChannelNotFound, problem)) => later(&problem),
             saved => saved,
         }
+    }
+
+    /// The message id of a channel's checkpoint.
+    fn checkpoint_id(&self, channel: &str) -> Option<Vec<u8>> {
+        let state = self.state();
+        let checkpoint = state.checkpoint_of(state.channel(channel)?)?;
+        Some(checkpoint.msg_id.to_vec()).filter(|id| !id.is_empty())
     }
 
     /// The data node that has the channel of an imported segment, with the assignment under which it does; or why there is

@@ -59,11 +59,18 @@ impl Coordinator {
     ///
     /// # Errors
     /// `NotReady`: they are not served.
-    pub fn check_serves_milvus(&self) -> Result<()> {
-        let is_served = match self.state().milvus_move() {
-            MilvusMove::None => true,
-            MilvusMove::Given => !self.settings().mode.is_milvus(),
-            MilvusMove::Taking | MilvusMove::Giving | MilvusMove::Forgetting => false,
+    pub fn check_serves_milvus(&self, is_from_milvus: bool) -> Result<()> {
+        let is_on = self.settings().mode.is_milvus();
+        let is_served = {
+            let state = self.state();
+            // An idle component keeps its connection until a request fails, however long ago the metadata left.
+            let has_left = !is_on && state.shared_ids_below() > 0 && !state.has_milvus_rows();
+            match state.milvus_move() {
+                MilvusMove::None | MilvusMove::Given if has_left && is_from_milvus => false,
+                MilvusMove::None => true,
+                MilvusMove::Given => !is_on,
+                MilvusMove::Taking | MilvusMove::Giving | MilvusMove::Forgetting => false,
+            }
         };
         if is_served {
             return Ok(());

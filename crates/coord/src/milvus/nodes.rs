@@ -23,7 +23,7 @@ use quorate_rpc::proto::milvus::data::{
     FlushChannelsRequest, FlushSegmentsRequest, SyncSegmentsRequest,
 };
 use quorate_rpc::proto::milvus::index::{
-    AnalyzeRequest, AnalyzeResult, CreateJobRequest, IndexTaskInfo,
+    AnalyzeRequest, AnalyzeResult, CreateJobRequest, GetJobStatsResponse, IndexTaskInfo,
 };
 use tokio::time::Instant;
 
@@ -353,6 +353,15 @@ impl DataNodes for MilvusNodes {
             (address, Some(_)) => self.end_plans(address, None, timeout).await,
             (_, None) => Ok(()),
         }
+    }
+
+    async fn job_stats(
+        &self,
+        endpoint: &str,
+        timeout: Duration,
+    ) -> Result<GetJobStatsResponse, NodeError> {
+        let (address, _) = split(endpoint);
+        self.nodes.job_stats(address, timeout).await
     }
 
     async fn create_index_job(

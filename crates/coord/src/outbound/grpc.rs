@@ -19,8 +19,9 @@ use quorate_rpc::proto::milvus::data::{
 use quorate_rpc::proto::milvus::index::index_node_client::IndexNodeClient;
 use quorate_rpc::proto::milvus::index::{
     AnalyzeRequest, AnalyzeResult, CreateJobRequest, CreateJobV2Request, DropJobsRequest,
-    DropJobsV2Request, IndexTaskInfo, JobType, QueryJobsRequest, QueryJobsV2Request,
-    QueryJobsV2Response, create_job_v2_request, query_jobs_v2_response,
+    DropJobsV2Request, GetJobStatsRequest, GetJobStatsResponse, IndexTaskInfo, JobType,
+    QueryJobsRequest, QueryJobsV2Request, QueryJobsV2Response, create_job_v2_request,
+    query_jobs_v2_response,
 };
 use quorate_rpc::proto::milvus::milvus::{
     ComponentInfo, GetComponentStatesRequest, GetMetricsRequest, GetMetricsResponse,
@@ -351,6 +352,16 @@ impl DataNodes for GrpcDataNodes {
         };
         let answer = call(address, timeout, client.query_jobs(request)).await?;
         Ok(answer.index_infos)
+    }
+
+    async fn job_stats(
+        &self,
+        address: &str,
+        timeout: Duration,
+    ) -> Result<GetJobStatsResponse, NodeError> {
+        let method = "/milvus.proto.index.IndexNode/GetJobStats";
+        self.call_milvus(address, method, GetJobStatsRequest {}, timeout)
+            .await
     }
 
     async fn drop_index_jobs(

@@ -68,6 +68,13 @@ impl Coordinator {
                 name.len()
             )));
         }
+        // As in Milvus, a repeated request succeeds whatever the index nodes can do now.
+        if named(&self.state(), request.collection_id, &name)
+            .next()
+            .is_none()
+        {
+            self.check_index_nodes(&request).await?;
+        }
         let index_id = scope.alloc_ids(1).await?;
         let reply = scope
             .propose_unfenced(Command::CreateIndex(pb::CreateIndex {

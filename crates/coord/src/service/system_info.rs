@@ -2,6 +2,7 @@
 //!
 //! RootCoord asks every 3 s, to hold users to their quotas. So nothing here looks at segments one by one.
 
+mod host;
 mod nodes;
 
 use std::collections::BTreeMap;
@@ -18,6 +19,7 @@ use crate::coordinator::Coordinator;
 use crate::error::Result;
 use nodes::component;
 
+pub use host::resident_bytes;
 pub(crate) use nodes::NodeInfos;
 
 /// The one metric there is.
@@ -65,6 +67,12 @@ impl Coordinator {
         let address = leader.map_or_else(String::new, |(_, member)| member.client_addr);
         let id = i64::try_from(own_id.0).unwrap_or(i64::MAX);
         let mut own = component("datacoord", id, &address, env!("CARGO_PKG_VERSION"), "");
+        host::describe(&mut own, scope.began.ms());
+        // Only Milvus's own nodes know how it is deployed.
+        let mut modes = nodes.data_nodes.iter().filter(|it| it["has_error"] != true);
+        if let Some(mode) = modes.find_map(|it| it["system_info"]["deploy_mode"].as_str()) {
+            own["system_info"]["deploy_mode"] = json!(mode);
+        }
         let segment_bytes = self.settings().policy.plan.segment.size_bytes_max;
         own["system_configurations"] = json!({ "segment_max_size": segment_bytes >> 20 });
         own["quota_metrics"] = quota_metrics(&stored);

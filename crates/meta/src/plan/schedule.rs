@@ -52,18 +52,18 @@ pub enum NotDispatched {
 impl fmt::Display for NotDispatched {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match *self {
-            Self::NoNodes => f.write_str("there is no data node that takes work"),
+            Self::NoNodes => f.write_str("there is no node that can run it"),
             Self::Pauses { left_ms } => write!(
                 f,
-                "it was taken back from a data node; another one gets it in {}",
+                "it was taken back from a node; another one gets it in {}",
                 format_duration(left_ms)
             ),
             Self::Busy { nodes } => {
-                write!(f, "it waits for a free slot; {nodes} data nodes may get it")
+                write!(f, "it waits for a free slot; {nodes} nodes may get it")
             }
             Self::Runs { node, ms, ms_max } => write!(
                 f,
-                "data node {node} has been at it for {}, of at most {}",
+                "node {node} has been at it for {}, of at most {}",
                 format_duration(ms),
                 format_duration(ms_max)
             ),
@@ -109,14 +109,15 @@ pub fn dispatch_order(state: &State, now: Ts) -> Vec<i64> {
 /// Free slots of data nodes when each may have `per_node` jobs. `held` has the node of every job in progress.
 pub fn free_slots(
     nodes: impl Iterator<Item = DataNodeId>,
-    per_node: u32,
+    capacity: impl Fn(DataNodeId) -> u32,
     held: impl Iterator<Item = DataNodeId>,
 ) -> Vec<NodeSlots> {
     let mut used: BTreeMap<DataNodeId, u32> = BTreeMap::new();
     for node in held {
         *used.entry(node).or_default() += 1;
     }
-    let free = |node: &DataNodeId| per_node.saturating_sub(used.get(node).copied().unwrap_or(0));
+    let free =
+        |node: &DataNodeId| capacity(*node).saturating_sub(used.get(node).copied().unwrap_or(0));
     nodes
         .map(|node| NodeSlots {
             node,
@@ -181,7 +182,7 @@ mod tests {
     fn jobs_that_are_under_way_take_slots() {
         let [nodes, held] = [&[1, 2, 3][..], &[1, 1, 1, 2, 9]];
         let [nodes, held] = [nodes, held].map(|ids| ids.iter().copied().map(DataNodeId));
-        let slots = free_slots(nodes, 2, held);
+        let slots = free_slots(nodes, |_| 2, held);
         let free: Vec<u32> = slots.iter().map(|slots| slots.free).collect();
         assert_eq!(free, [0, 1, 2]);
     }

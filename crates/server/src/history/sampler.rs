@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_coord::Coordinator;
+use quorate_coord::service::resident_bytes;
 use quorate_meta::model::DataNode;
 use quorate_replica::clock::{Clocks, SystemClock};
 use quorate_rpc::proto::quorate::peer::{Measures, MethodRate};
@@ -133,16 +134,6 @@ impl Together {
             calls: Calls::of(called, failed),
         }
     }
-}
-
-/// Memory of this process.
-fn resident_bytes() -> Option<u64> {
-    let status = std::fs::read_to_string("/proc/self/status").ok()?;
-    let resident = status
-        .lines()
-        .find_map(|line| line.strip_prefix("VmRSS:"))?;
-    let kib: u64 = resident.trim().strip_suffix(" kB")?.parse().ok()?;
-    Some(kib << 10)
 }
 
 fn or_unknown(known: Option<f64>) -> f64 {

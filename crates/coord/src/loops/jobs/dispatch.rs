@@ -25,7 +25,8 @@ pub(super) fn free_slots<K: JobKind>(
     let can = |node: &DataNodeId| state.node(*node).is_some_and(|node| K::suits(node));
     let live = leader.live_nodes().into_iter().filter(can);
     let held = K::open(state).filter_map(|row| K::job(row).holder);
-    schedule::free_slots(live, per_node, held.map(|holder| holder.node))
+    let capacity = |node| leader.slots_of(node).unwrap_or(per_node);
+    schedule::free_slots(live, capacity, held.map(|holder| holder.node))
 }
 
 impl<L: JobLeader, K: JobKind> Jobs<L, K> {

@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use futures::future::join_all;
 use quorate_meta::command::Command;
 use quorate_meta::model::{DataNode, IndexBuild};
 use quorate_meta::pb;
@@ -25,6 +26,9 @@ use crate::outbound::NodeError;
 use crate::settings::LeaderPolicy;
 
 use request::Work;
+
+/// Builds without files that are finished in one round. Their proposals share entries.
+const AT_ONCE: usize = 256;
 
 /// Limits from the settings.
 pub(crate) fn limits(policy: &LeaderPolicy) -> JobLimits {
@@ -91,6 +95,11 @@ impl JobKind for IndexBuilds {
 
     async fn plan(&mut self) {
         missing::open(&self.coordinator, &self.scope, &mut self.scanned).await;
+        let has_work = self.coordinator.state().open_builds().next().is_some();
+        if has_work && self.coordinator.settings().mode.is_milvus() {
+            self.finish_without_files().await;
+            self.coordinator.refresh_index_slots(&self.scope).await;
+        }
     }
 
     async fn assign(
@@ -101,21 +110,13 @@ impl JobKind for IndexBuilds {
         let version = row.version.saturating_add(1);
         let work = request::read(&self.coordinator, row, version)
             .map_err(|error| JobRefusal::Again(error.to_string()))?;
-        let assign = Command::AssignIndexBuild(pb::AssignIndexBuild {
-            build_id: row.id,
-            node_id: node.0,
-            version,
-        });
         match work {
             Work::Gone => Ok(None),
-            Work::NoFiles => {
-                let finish = finished(row.id, version, &IndexTaskInfo::default(), None);
-                self.scope.propose_fenced(assign).await?;
-                self.scope.propose_fenced(finish).await?;
-                Ok(None)
-            }
+            Work::NoFiles => self.finish_empty(row, node).await.map(|()| None),
             Work::Send(request) => {
-                self.scope.propose_fenced(assign).await?;
+                self.scope
+                    .propose_fenced(assigned(row, node, version))
+                    .await?;
                 Ok(Some((*request, ())))
             }
         }
@@ -187,9 +188,47 @@ impl JobKind for IndexBuilds {
 }
 
 impl IndexBuilds {
+    /// Finishes builds that have no files. They must not wait for a slot: most index nodes have one, and a build can take
+    /// minutes.
+    async fn finish_without_files(&self) {
+        let live = self
+            .scope
+            .live_nodes(self.coordinator.settings().policy.node_lease);
+        let (node, rows) = {
+            let state = self.coordinator.state();
+            let can_build = |id: &DataNodeId| state.node(*id).is_some_and(|it| Self::suits(it));
+            let Some(node) = live.into_iter().find(can_build) else {
+                return;
+            };
+            let waiting = Self::waiting(&state, self.scope.clock.stamp());
+            let empty = waiting.filter(|row| request::has_no_files(&self.coordinator, &state, row));
+            (node, empty.take(AT_ONCE).cloned().collect::<Vec<_>>())
+        };
+        // What fails here is dispatched as usual.
+        join_all(rows.iter().map(|row| self.finish_empty(row, node))).await;
+    }
+
+    async fn finish_empty(&self, row: &IndexBuild, node: DataNodeId) -> Result<(), JobRefusal> {
+        let version = row.version.saturating_add(1);
+        self.scope
+            .propose_fenced(assigned(row, node, version))
+            .await?;
+        let finish = finished(row.id, version, &IndexTaskInfo::default(), None);
+        self.scope.propose_fenced(finish).await?;
+        Ok(())
+    }
+
     fn rpc_timeout(&self) -> Duration {
         self.coordinator.settings().policy.compaction.rpc_timeout
     }
+}
+
+fn assigned(row: &IndexBuild, node: DataNodeId, version: u32) -> Command {
+    Command::AssignIndexBuild(pb::AssignIndexBuild {
+        build_id: row.id,
+        node_id: node.0,
+        version,
+    })
 }
 
 fn finished(

@@ -21,6 +21,11 @@ pub(super) trait JobLeader: Send + Sync {
     /// Data nodes that can be given work.
     fn live_nodes(&self) -> Vec<DataNodeId>;
 
+    /// How many jobs a node runs at a time, if it reports that. Only Milvus's index nodes do.
+    fn slots_of(&self, _node: DataNodeId) -> Option<u32> {
+        None
+    }
+
     /// Problems and backoff of jobs.
     fn orders(&self) -> &OrderTroubles;
 
@@ -48,6 +53,10 @@ impl JobLeader for LocalLeader<'_> {
 
     fn now(&self) -> Ts {
         self.scope.clock.stamp()
+    }
+
+    fn slots_of(&self, node: DataNodeId) -> Option<u32> {
+        self.scope.index_slots.of(node)
     }
 
     fn live_nodes(&self) -> Vec<DataNodeId> {

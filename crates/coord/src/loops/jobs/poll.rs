@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::StreamExt;
+use quorate_meta::model::node_label;
 use quorate_meta::{DataNodeId, RejectReason};
 
 use super::{JobKind, JobLeader, JobRefusal, JobStanding, Jobs, PARALLEL, TIMED_OUT};
@@ -59,7 +60,7 @@ impl<L: JobLeader, K: JobKind> Jobs<L, K> {
 
     async fn ask_node(&self, address: Option<String>, rows: Rows<K>) -> Vec<Told<K>> {
         let Some(address) = address else {
-            let lost = |row| (row, Ok(JobStanding::Lost("its data node is gone".into())));
+            let lost = |row| (row, Ok(JobStanding::Lost("its node is gone".into())));
             return rows.into_iter().map(lost).collect();
         };
         let told = self.kind.ask(&address, &rows).await;
@@ -100,8 +101,9 @@ impl<L: JobLeader, K: JobKind> Jobs<L, K> {
                 if ran > time_max {
                     let seconds = time_max.as_secs();
                     let setting = self.kind.time_setting(row);
+                    let label = self.label(node);
                     let why = format!(
-                        "{TIMED_OUT}: no result within {seconds} s on data node {node} (see {setting})"
+                        "{TIMED_OUT}: no result within {seconds} s on {label} (see {setting})"
                     );
                     self.take_back(row, node, &why).await;
                 }
@@ -116,6 +118,11 @@ impl<L: JobLeader, K: JobKind> Jobs<L, K> {
                 None => self.take_back(row, node, &why).await,
             },
         }
+    }
+
+    fn label(&self, node: DataNodeId) -> String {
+        let role = self.leader.state().node(node).map(|node| node.role);
+        node_label(role.unwrap_or_default(), node)
     }
 
     /// The error of the data node that got a try, if it did not accept it.
@@ -142,7 +149,7 @@ impl<L: JobLeader, K: JobKind> Jobs<L, K> {
                 }
                 Err(JobRefusal::Again(why)) => return self.take_back(row, node, &why).await,
                 Err(JobRefusal::Never(why)) => {
-                    let reason = format!("result of data node {node}: {why}");
+                    let reason = format!("result of {}: {why}", self.label(node));
                     return self.fail(row, &reason).await;
                 }
             };

@@ -349,7 +349,7 @@ async fn a_job_of_a_node_that_falls_silent_goes_to_another_one() {
     jobs.poll_data_nodes().await;
     assert_eq!(world.node_of(1), 0);
     let problem = world.orders.describe(&Tasks::order(1));
-    assert_eq!(problem, "data node 1: no answer; taken back once");
+    assert_eq!(problem, "node 1: no answer; taken back once");
     jobs.dispatch().await;
     assert_eq!(world.node_of(1), 0, "it pauses");
     tokio::time::sleep(world.work.retry_min).await;
@@ -475,7 +475,7 @@ async fn a_job_that_every_node_refuses_fails_with_what_they_say() {
         tokio::time::sleep(Duration::from_secs(1)).await;
     }
     let asked: Vec<i64> = world.sent.lock().iter().map(|sent| sent.2).collect();
-    let reason = "not known: data node 2: no such kind of task; given up after 2 tries";
+    let reason = "not known: node 2: no such kind of task; given up after 2 tries";
     assert_eq!((asked, world.row(1).fail_reason()), (vec![1, 2], reason));
 }
 

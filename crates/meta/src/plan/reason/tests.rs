@@ -262,15 +262,15 @@ fn reasons() -> Vec<(Box<dyn PlanReason>, &'static str)> {
         ),
         (
             Box::new(NotDispatched::NoNodes),
-            "there is no data node that takes work",
+            "there is no node that can run it",
         ),
         (
             Box::new(NotDispatched::Pauses { left_ms: 4000 }),
-            "it was taken back from a data node; another one gets it in 4 s",
+            "it was taken back from a node; another one gets it in 4 s",
         ),
         (
             Box::new(NotDispatched::Busy { nodes: 2 }),
-            "it waits for a free slot; 2 data nodes may get it",
+            "it waits for a free slot; 2 nodes may get it",
         ),
         (
             Box::new(NotDispatched::Runs {
@@ -278,12 +278,12 @@ fn reasons() -> Vec<(Box<dyn PlanReason>, &'static str)> {
                 ms: 14 * SECOND,
                 ms_max: 900 * SECOND,
             }),
-            "data node 7 has been at it for 14 s, of at most 15 min",
+            "node 7 has been at it for 14 s, of at most 15 min",
         ),
         (Box::new(Unbuilt::NotOpened), "its build is not opened yet"),
         (
             Box::new(Unbuilt::Undone(NotDispatched::NoNodes)),
-            "there is no data node that takes work",
+            "there is no node that can run it",
         ),
         (
             Box::new(Unbuilt::Failed),

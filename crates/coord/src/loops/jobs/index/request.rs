@@ -1,7 +1,7 @@
 //! The request for a build, as a data node gets it.
 
 use quorate_meta::model::IndexBuild;
-use quorate_meta::pb;
+use quorate_meta::{State, pb};
 use quorate_rpc::proto::milvus::common::KeyValuePair;
 use quorate_rpc::proto::milvus::index::CreateJobRequest;
 use quorate_rpc::proto::milvus::schema::{DataType, FieldSchema};
@@ -39,16 +39,7 @@ pub(super) fn read(coordinator: &Coordinator, row: &IndexBuild, version: u32) ->
     else {
         return Ok(Work::Gone);
     };
-    let is_flat = index
-        .index_params
-        .iter()
-        .filter(|pair| pair.key == "index_type")
-        .any(|pair| {
-            FLAT.iter()
-                .any(|flat| pair.value.eq_ignore_ascii_case(flat))
-        });
-    let is_small = row.rows < coordinator.settings().mode.min_indexed_rows();
-    if is_flat || is_small {
+    if has_no_files(coordinator, &state, row) {
         return Ok(Work::NoFiles);
     }
     let schema = schema_of(collection)?;
@@ -95,8 +86,24 @@ pub(super) fn read(coordinator: &Coordinator, row: &IndexBuild, version: u32) ->
     Ok(Work::Send(Box::new(request)))
 }
 
-/// Whether data nodes of an earlier release cannot do a build: they know indexes on FloatVector alone.
+/// Whether a build needs no node: the index is flat, or the segment is too small for one.
+pub(super) fn has_no_files(coordinator: &Coordinator, state: &State, row: &IndexBuild) -> bool {
+    let index = state.index(row.index_id).and_then(|row| row.index.as_ref());
+    let mut params = index.iter().flat_map(|index| &index.index_params);
+    let is_flat = |pair: &pb::KeyValue| {
+        pair.key == "index_type"
+            && FLAT
+                .iter()
+                .any(|flat| pair.value.eq_ignore_ascii_case(flat))
+    };
+    params.any(is_flat) || row.rows < coordinator.settings().mode.min_indexed_rows()
+}
+
+/// Whether Quorate's data nodes of an earlier release cannot do a build: they know indexes on FloatVector alone.
 pub(super) fn is_new(coordinator: &Coordinator, row: &IndexBuild) -> bool {
+    if coordinator.settings().mode.is_milvus() {
+        return false;
+    }
     let state = coordinator.state();
     let index = state.index(row.index_id).and_then(|row| row.index.as_ref());
     let collection = state.live_collection(row.collection);

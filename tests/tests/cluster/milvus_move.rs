@@ -1,11 +1,15 @@
 //! What Milvus's own DataCoord has stored is taken over, and given back.
 
+use std::collections::BTreeMap;
+
 use prost_reflect::prost::Message;
 use prost_reflect::prost::encoding::{int64, message, string};
 use quorate_rpc::proto::milvus::common::KeyValuePair;
 use quorate_rpc::proto::milvus::common::SegmentState;
 use quorate_rpc::proto::milvus::data::data_coord_client::DataCoordClient;
-use quorate_rpc::proto::milvus::data::{Binlog, FieldBinlog, SegmentInfo};
+use quorate_rpc::proto::milvus::data::{
+    Binlog, FieldBinlog, MarkSegmentsDroppedRequest, SegmentInfo,
+};
 use quorate_rpc::proto::milvus::index::{DescribeIndexRequest, IndexInfo};
 use quorate_rpc::proto::milvus::msg::MsgPosition;
 use quorate_rpc::proto::quorate::admin::admin_client::AdminClient;
@@ -326,4 +330,89 @@ async fn a_component_that_was_idle_during_the_rollback_is_sent_away() {
         .describe_index(describe())
         .await
         .expect("other clients are served");
+}
+
+#[tokio::test]
+async fn every_key_comes_back_with_the_fields_that_quorate_does_not_use() {
+    let [dropped, without_files, output] = [10, 20, 30].map(|step| SEGMENT + step);
+    let segment = |id: i64, info: SegmentInfo| {
+        (
+            key_of("datacoord-meta/s", id),
+            SegmentInfo { id, ..info }.encode_to_vec(),
+        )
+    };
+    let now = std::time::UNIX_EPOCH.elapsed().unwrap().as_secs();
+    let gone = SegmentInfo {
+        state: SegmentState::Dropped.into(),
+        dropped_at: now * 1_000_000_000 + 123,
+        ..stored_segment()
+    };
+    let compacted = SegmentInfo {
+        is_fake: true,
+        created_by_compaction: true,
+        compaction_from: vec![SEGMENT + 99],
+        ..stored_segment()
+    };
+    let (build, mut handed_off) = stored_build(SEGMENT, 0);
+    handed_off.extend(numbers(&[(15, 1)]));
+    let removed = MsgPosition {
+        timestamp: u64::MAX,
+        ..Default::default()
+    };
+    let odd = vec![
+        segment(dropped, gone.clone()),
+        segment(without_files, gone),
+        segment(output, compacted.clone()),
+        stored_index(),
+        (build, handed_off),
+        (
+            key_of("datacoord-meta/deltalog", SEGMENT) + "/0",
+            Vec::new(),
+        ),
+        (
+            "datacoord-meta/channel-cp/gone".into(),
+            removed.encode_to_vec(),
+        ),
+        (
+            "datacoord-meta/channel-removal/gone".into(),
+            b"removed".to_vec(),
+        ),
+    ];
+    let keys = [
+        stored(),
+        stored_copy(dropped, 10),
+        stored_copy(output, 10),
+        odd,
+    ]
+    .concat();
+    let (cluster, milvus) = taken_over(Options::new(1, 0), &keys).await;
+    let request = MarkSegmentsDroppedRequest {
+        segment_ids: vec![output],
+        ..Default::default()
+    };
+    assert_eq!(
+        ask!(cluster, DataCoordClient.mark_segments_dropped(request))
+            .unwrap()
+            .code,
+        0
+    );
+    move_all(&cluster, true).await;
+
+    let mut returned = milvus.keys().await.unwrap();
+    let mut wanted: BTreeMap<String, Vec<u8>> = keys.into_iter().collect();
+    let changed = key_of("datacoord-meta/s", output);
+    wanted.remove(&changed);
+    for (name, value) in wanted {
+        assert_eq!(
+            returned.remove(&name).map(|kv| kv.value.to_vec()),
+            Some(value),
+            "{name}"
+        );
+    }
+    let changed = SegmentInfo::decode(returned[&changed].value.clone()).unwrap();
+    assert_eq!(changed.state(), SegmentState::Dropped);
+    assert!(
+        changed.is_fake && changed.compaction_from == compacted.compaction_from,
+        "{changed:?}"
+    );
 }

@@ -119,7 +119,17 @@ impl MilvusKeys {
         format!("{}/{table}/", self.root)
     }
 
-    /// What follows that prefix in a key.
+    /// A key by its table and what follows that.
+    pub fn key(&self, name: &str) -> String {
+        format!("{}/{name}", self.root)
+    }
+
+    /// The prefix of the keys that a takeover keeps for `--back`. Milvus reads nothing there.
+    pub fn originals(&self) -> String {
+        format!("{}-before-quorate/", self.root)
+    }
+
+    /// What follows the prefix of a table in a key.
     pub fn rest<'a>(&self, table: &str, key: &'a [u8]) -> Option<&'a str> {
         std::str::from_utf8(key)
             .ok()?

@@ -6,6 +6,8 @@
 mod catalog;
 mod check;
 mod give_back;
+mod merge;
+mod originals;
 mod page;
 mod take;
 

@@ -1,7 +1,7 @@
 //! Rows as Milvus's own DataCoord stores them. `from_keys.rs` is the other way.
 //!
-//! What goes there and back is the same, but for the order of lists, times that are in whole milliseconds here, the
-//! parents of a segment once one of them is forgotten, and the empty keys of segments without deletes.
+//! They lose the order of lists, fractions of milliseconds and the fields that Quorate does not use.
+//! `migrate/originals.rs` keeps those.
 
 use prost::Message;
 use quorate_meta::State;

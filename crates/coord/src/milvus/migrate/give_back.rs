@@ -4,7 +4,6 @@
 //! the session keys are deleted, all at once. What is left here is then forgotten.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
 use prost::Message;
 use quorate_etcd::api::{RequestOp, TxnRequest};
@@ -19,6 +18,7 @@ use quorate_rpc::proto::quorate::admin::MilvusMoveStep;
 use super::{Mover, refused, turn};
 use crate::error::Result;
 use crate::milvus::deltalogs::Misplaced;
+use crate::milvus::to_keys::KeyOf;
 use crate::milvus::{
     delete_below, found_by, index_key, is_registered, keys_below, names_below, put, segment_keys,
     table, unregister,
@@ -46,6 +46,7 @@ impl Mover<'_> {
                 self.coordinator.forget_milvus(self.scope).await
             }
             (MilvusMove::Given, _) => {
+                self.forget_originals().await?;
                 self.go_to(MilvusMoveStep::Done);
                 Ok(())
             }
@@ -88,60 +89,33 @@ impl Mover<'_> {
         let watched: BTreeSet<String> = watched.map(|(_, channel)| channel.to_owned()).collect();
         let began = i64::try_from(self.coordinator.node().clocks_ms() / 1000).unwrap_or(i64::MAX);
         let mut written = Vec::new();
-        let (mut collections, mut indexes) = (0, 0);
         {
             let state = self.coordinator.state();
-            let all = state.collections().chain(state.tombstoned_collections());
-            let own: BTreeSet<CollectionId> = all
-                .filter(|row| belongs_to_root_coord(row))
-                .map(|row| CollectionId(row.id))
-                .collect();
-            for &id in &own {
-                collections += 1;
-                for channel in state.channels_of(id) {
-                    self.give_channel(&state, channel, &mut written);
-                    if !channel.is_dropped() && !watched.contains(&*channel.name) {
-                        let (node, info) = waiting_watch(&state, channel, began);
-                        let key = self.keys.watch(node, &channel.name);
-                        written.push(put(key, info.encode_to_vec(), 0));
-                    }
-                }
+            let collections = collections_of_milvus(&state);
+            let channels = collections.iter().flat_map(|id| state.channels_of(*id));
+            for channel in channels.filter(|it| !it.is_dropped() && !watched.contains(&*it.name)) {
+                let (node, info) = waiting_watch(&state, channel, began);
+                written.push(put(
+                    self.keys.watch(node, &channel.name),
+                    info.encode_to_vec(),
+                    0,
+                ));
             }
-            let of_milvus = |row: &&Arc<pb::IndexRow>| {
-                let index = row.index.as_ref();
-                index.is_some_and(|index| own.contains(&CollectionId(index.collection_id)))
-            };
-            let live = own.iter().flat_map(|id| state.indexes_of(*id));
-            let live = live.filter(|row| state.live_collection(of(row)).is_some());
-            for row in live.chain(state.dropped_indexes().filter(of_milvus)) {
-                indexes += 1;
-                let key = index_key(row);
-                let name = format!("{}{}", self.keys.below(key.table), key.rest);
-                written.push(put(name, key.value, 0));
-            }
+            let keys = collection_keys(&state);
+            self.progress.collections = collections.len() as u64;
+            self.progress.indexes = keys
+                .iter()
+                .filter(|key| key.table == table::INDEXES)
+                .count() as u64;
+            written.extend(keys.into_iter().map(|key| self.put(key)));
         }
-        self.progress.collections = collections;
-        self.progress.indexes = indexes;
         self.write(written).await?;
         self.go_to(MilvusMoveStep::GiveSegments);
         Ok(())
     }
 
-    /// The keys that say how far a channel is durable, and whether it was dropped.
-    fn give_channel(&self, state: &State, channel: &Channel, written: &mut Vec<RequestOp>) {
-        let key = |table| format!("{}{}", self.keys.below(table), channel.name);
-        let removal = match channel.is_dropped() {
-            true => "removed",
-            false => "non-removed",
-        };
-        written.push(put(key(table::REMOVALS), removal, 0));
-        let checkpoint = state.checkpoint_of(channel);
-        // The checkpoint of a dropped channel passes everything.
-        let checkpoint = checkpoint.filter(|it| !channel.is_dropped() && !it.msg_id.is_empty());
-        if let Some(checkpoint) = checkpoint {
-            let value = to_position(checkpoint).encode_to_vec();
-            written.push(put(key(table::CHECKPOINTS), value, 0));
-        }
+    fn put(&self, key: KeyOf) -> RequestOp {
+        put(self.keys.below(key.table) + &key.rest, key.value, 0)
     }
 
     /// Writes the next segments with their files and index builds.
@@ -176,8 +150,7 @@ impl Mover<'_> {
             let state = self.coordinator.state();
             for key in segment_keys(&state, segment, &files) {
                 self.progress.builds += u64::from(key.table == table::BUILDS);
-                let name = format!("{}{}", self.keys.below(key.table), key.rest);
-                written.push(put(name, key.value, 0));
+                written.push(self.put(key));
             }
         }
         self.write(written).await?;
@@ -198,7 +171,8 @@ impl Mover<'_> {
         }
     }
 
-    async fn write(&self, mut keys: Vec<RequestOp>) -> Result<()> {
+    /// Writes keys, in as many transactions as it takes.
+    pub(super) async fn write(&self, mut keys: Vec<RequestOp>) -> Result<()> {
         while !keys.is_empty() {
             let rest = keys.split_off(keys.len().min(TXN_KEYS));
             let txn = TxnRequest {
@@ -212,12 +186,57 @@ impl Mover<'_> {
 
     /// Lets Milvus's own DataCoord begin.
     async fn end_giving(&mut self) -> Result<()> {
+        if !self.restore_originals().await? {
+            return Ok(());
+        }
         // From here on a new leader deletes the session keys, too.
         turn(self.scope, MilvusMove::Forgetting, 0).await?;
         unregister(self.coordinator, self.scope).await?;
         self.go_to(MilvusMoveStep::Forget);
         Ok(())
     }
+}
+
+/// Milvus's collections, dropped ones included.
+fn collections_of_milvus(state: &State) -> BTreeSet<CollectionId> {
+    let all = state.collections().chain(state.tombstoned_collections());
+    let own = all.filter(|row| belongs_to_root_coord(row));
+    own.map(|row| CollectionId(row.id)).collect()
+}
+
+/// The keys of their channels and indexes.
+pub(super) fn collection_keys(state: &State) -> Vec<KeyOf> {
+    let collections = collections_of_milvus(state);
+    let channels = collections.iter().flat_map(|id| state.channels_of(*id));
+    let mut keys: Vec<KeyOf> = channels.flat_map(|it| channel_keys(state, it)).collect();
+    let live = collections
+        .iter()
+        .filter(|id| state.live_collection(**id).is_some());
+    let live = live.flat_map(|id| state.indexes_of(*id));
+    let dropped = state
+        .dropped_indexes()
+        .filter(|row| collections.contains(&of(row)));
+    keys.extend(live.chain(dropped).map(|row| index_key(row)));
+    keys
+}
+
+/// The keys that say whether a channel was dropped, and how far it is durable.
+fn channel_keys(state: &State, channel: &Channel) -> Vec<KeyOf> {
+    let key = |table, value| KeyOf {
+        table,
+        rest: channel.name.to_string(),
+        value,
+    };
+    let removal = match channel.is_dropped() {
+        true => "removed",
+        false => "non-removed",
+    };
+    let mut keys = vec![key(table::REMOVALS, removal.into())];
+    // The checkpoint of a dropped channel passes everything.
+    let checkpoint = state.checkpoint_of(channel);
+    let checkpoint = checkpoint.filter(|it| !channel.is_dropped() && !it.msg_id.is_empty());
+    keys.extend(checkpoint.map(|it| key(table::CHECKPOINTS, to_position(it).encode_to_vec())));
+    keys
 }
 
 /// The collection of an index.

@@ -47,26 +47,33 @@ impl Mover<'_> {
         Ok((stored, next))
     }
 
-    /// Reads the next segments. The keys of all tables lie in the same order, so each is read once.
-    pub(super) async fn page(&mut self) -> Result<Page> {
-        let after = self.progress.after.clone();
-        let from = |table| format!("{}{after}", self.keys.below(table)).into_bytes();
-        let end = |table| prefix_end(self.keys.below(table).as_bytes());
-        let (stored, next) = self.next_segments().await?;
-        let to = |table| match &next {
-            Some(next) => format!("{}{next}", self.keys.below(table)).into_bytes(),
-            None => end(table),
-        };
-        let mut logs: Vec<(&str, Vec<KeyValue>)> = Vec::new();
+    /// The keys of the binlogs and builds of the segments before `next`. All tables have the same order.
+    pub(super) async fn files_of_page(
+        &self,
+        next: Option<&str>,
+    ) -> Result<Vec<(&'static str, Vec<KeyValue>)>> {
+        let mut logs = Vec::new();
         for table in [
             table::INSERT_LOGS,
             table::STATS_LOGS,
             table::DELETE_LOGS,
             table::BUILDS,
         ] {
-            let found = keys_between(self.coordinator, (from(table), to(table)), 0).await?;
-            logs.push((table, found));
+            let prefix = self.keys.below(table);
+            let from = format!("{prefix}{}", self.progress.after).into_bytes();
+            let to = match next {
+                Some(next) => format!("{prefix}{next}").into_bytes(),
+                None => prefix_end(prefix.as_bytes()),
+            };
+            logs.push((table, keys_between(self.coordinator, (from, to), 0).await?));
         }
+        Ok(logs)
+    }
+
+    /// Reads the next segments.
+    pub(super) async fn page(&mut self) -> Result<Page> {
+        let (stored, next) = self.next_segments().await?;
+        let logs = self.files_of_page(next.as_deref()).await?;
         let mut segments = BTreeMap::new();
         for kv in stored {
             let name = self.name_in(&kv)?;

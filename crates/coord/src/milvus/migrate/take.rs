@@ -73,6 +73,7 @@ impl Mover<'_> {
             self.coordinator.forget_milvus(self.scope).await?;
         }
         self.begin(MilvusMove::Taking).await?;
+        self.forget_originals().await?;
         let catalog = self.catalog().await?;
         let now = self.scope.clock.stamp();
         let collections: Vec<_> = catalog.collections.values().collect();
@@ -110,6 +111,7 @@ impl Mover<'_> {
             let command = Command::TakeIndexes(pb::TakeIndexes { indexes });
             self.scope.propose_fenced(command).await?;
         }
+        self.keep_collection_originals().await?;
         self.go_to(MilvusMoveStep::TakeSegments);
         Ok(())
     }
@@ -154,7 +156,7 @@ impl Mover<'_> {
         Ok(())
     }
 
-    /// Says which segments of a page were made from which, once all are here.
+    /// Says which segments of a page were made from which, once all are here, and keeps their originals.
     async fn link_segments(&mut self) -> Result<()> {
         let (stored, next) = self.next_segments().await?;
         let links = stored.iter().filter_map(|kv| {
@@ -169,6 +171,7 @@ impl Mover<'_> {
             let command = Command::LinkSegments(pb::LinkSegments { links });
             self.scope.propose_fenced(command).await?;
         }
+        self.keep_segment_originals(stored, next.as_deref()).await?;
         match next {
             Some(next) => self.progress.after = next,
             None => self.go_to(MilvusMoveStep::EndTaking),

@@ -175,6 +175,7 @@ def insert(new, **options):
 
 
 def import_files(collection, files, **options):
+    files = [STEPS.publish(file) for file in files]
     task = utility.do_bulk_insert(collection.name, files=files, timeout=PATIENCE, **options)
 
     def ended():
@@ -678,12 +679,12 @@ def _():
 refused("describe a dropped collection")(lambda: Collection("ref_main"))
 
 
-def answers(port, folder):
-    """Does it all, and yields the lines."""
+def answers(port, folder, publish=str):
+    """Does it all, and yields the lines. `publish` gives Milvus a file in the folder, and returns its path there."""
     # Another Milvus may have been asked before.
     stored.rows = {}
     connections.connect(host="127.0.0.1", port=port, user="root", password="Milvus")
-    STEPS.folder = folder
+    STEPS.folder, STEPS.publish = folder, publish
     yield from STEPS.answers()
 
 

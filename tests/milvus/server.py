@@ -48,20 +48,18 @@ def free_ports(count):
 class Milvus:
     """`programs` has the unpacked server. Its settings are the package's, but for addresses, folders and `settings`."""
 
-    def __init__(self, programs, folder, endpoints, roles, settings):
+    def __init__(self, programs, folder, endpoints, objects, roles, settings):
         self.programs, self.folder, self.roles = programs, folder, roles
-        # Files to import must be in its folder of objects.
-        self.objects = os.path.join(folder, "objects")
+        self.objects = objects
         self.settings = {
             "etcd.endpoints": ",".join(endpoints),
             "etcd.use.embed": False,
-            "localStorage.path": self.objects,
+            **objects.milvus_settings(),
             "rocksmq.path": os.path.join(folder, "rocksmq"),
             "log.file.rootPath": "",
             **{f"{part}.ip": "127.0.0.1" for part in PARTS},
             **settings,
         }
-        os.makedirs(self.objects)
         # Processes by the ports at which they can listen, and these settings by the folder of each process's settings.
         self.at, self.listeners = {}, {}
         ports = free_ports(len(roles) * (len(LISTENERS) + 1))

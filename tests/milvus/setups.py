@@ -5,6 +5,7 @@ from collections import namedtuple
 from contextlib import ExitStack
 
 from kafka import Kafka
+from objects import Bucket, Directory
 from server import CLUSTER, CLUSTER_AND_DATACOORD, CLUSTER_AND_DATACOORDS, STANDALONE, Milvus
 from stores import Etcd, Quorate
 
@@ -43,6 +44,7 @@ SETUPS = {
     "takeover-standalone": Setup(
         "a Milvus that moves to Quorate as its DataCoord and back", Quorate, STANDALONE, False, MANY_SEGMENTS
     ),
+    "backup": Setup("Milvus with Quorate as its DataCoord, who restores a backup", Quorate, STANDALONE, True, FOLLOW),
     "etcd": Setup("Milvus on etcd", Etcd, STANDALONE, False, {}),
     "datacoords": Setup(
         "a cluster of Milvus with its own two DataCoords",
@@ -52,20 +54,24 @@ SETUPS = {
         {"dataCoord.enableActiveStandby": True},
     ),
 }
+# A name with this suffix has its files in a bucket.
+S3 = "-s3"
 
 
 def run(name, options, folder, use):
     """Runs a new Milvus on a new store, and returns what `use` makes of both."""
-    setup = SETUPS[name]
+    setup = SETUPS[name.removesuffix(S3)]
     place = tempfile.mkdtemp(prefix=f"{name}-", dir=folder)
     store = setup.store(getattr(options, setup.store.name), place)
     settings = setup.settings
     with ExitStack() as running:
         if setup.roles != STANDALONE:
             settings = {**settings, **running.enter_context(Kafka(place)).settings()}
-        milvus = Milvus(options.programs, os.path.join(place, "milvus"), store.endpoints, setup.roles, settings)
+        objects = running.enter_context(Bucket(place, options.minio) if name.endswith(S3) else Directory(place))
+        home = os.path.join(place, "milvus")
+        milvus = Milvus(options.programs, home, store.endpoints, objects, setup.roles, settings)
         if setup.is_datacoord:
-            store.coordinate(milvus.objects)
+            store.coordinate(objects.replica_settings())
         running.enter_context(store)
         running.enter_context(milvus)
         return use(store, milvus)

@@ -44,6 +44,7 @@ class Steps:
         self.steps = []
         # Milvus's folder of objects, which errors name. It differs from run to run.
         self.folder = None
+        self.publish = None
 
     def step(self, name):
         """What the function returns is the answer."""

@@ -162,7 +162,7 @@ class User:
         address = self.store.read(SESSION)["Address"]
         logs, indexes = datacoord.files(address, self.rows.describe()["collection_id"], self.flushed())
         self.files.update(logs, indexes)
-        lost = [path for path in self.files if not os.path.exists(path)]
+        lost = self.files - set(self.milvus.objects.list(self.milvus.objects.root))
         self.tell(f"{len(logs)} log files and {len(indexes)} files of indexes are named, and {len(lost)} are lost")
         if lost:
             self.problems.append(f"{len(lost)} files are lost, such as {sorted(lost)[:5]}")
@@ -198,7 +198,7 @@ def moved(answer):
 def take_over(store, milvus, user):
     """The steps of "Take over a running Milvus"."""
     store.run("snapshot", "save", os.path.join(store.folder, "before.snapshot"))
-    store.coordinate(milvus.objects)
+    store.coordinate(milvus.objects.replica_settings())
     store.restart()
     until(lambda: "milvus" in store.alarms())
     user.tell("to take over: " + moved(store.run("migrate", "milvus", "--dry-run", "--check-files")))
@@ -229,7 +229,7 @@ def give_back(store, milvus, user):
     if milvus.roles != STANDALONE:
         user.check("the role datacoord is not started yet")
         own_datacoord(milvus).start()
-    store.configure({"quorate.objectStore.url": milvus.objects})
+    store.configure(milvus.objects.replica_settings())
     milvus.until_it_answers()
     until(lambda: not store.alarms())
     user.check("given back")

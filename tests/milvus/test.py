@@ -11,22 +11,28 @@ import logging
 import os
 import sys
 
+from backup import back_up_and_restore
 from faults import OF_DATA_NODE, OF_DATACOORD, of_leader
+from objects import Bucket
 from outcome import run as run_test
 from reference import answers
-from setups import SETUPS, run
+from setups import S3, SETUPS, run
 from takeover import move_and_return
 from trial import use_while_failing
 
 RECORDED = os.path.join(os.path.dirname(__file__), "answers.jsonl")
+# The lines that Milvus on etcd has instead when its files are in a bucket.
+RECORDED_S3 = os.path.join(os.path.dirname(__file__), "answers-s3.jsonl")
 # After this many different answers, later ones prove nothing.
 DIFFERENT = 5
 # In these a Milvus moves from its own DataCoord to the replicas and back.
 TAKEOVERS = ["takeover", "takeover-standalone"]
 # Each is a user's steps on the setup of this name, or faults under it.
-PARTS = ["store", "standalone", "cluster", *TAKEOVERS, "store-faults", "standalone-faults", "cluster-faults"]
+PARTS = ["store", "standalone", "cluster", *TAKEOVERS, "backup"]
+PARTS += [name + S3 for name in ("standalone", "cluster", "takeover", "backup")]
+PARTS += ["store-faults", "standalone-faults", "cluster-faults"]
 # Steps that run only when they are asked for. They show that the recorded answers are right.
-MORE_PARTS = ["etcd", "datacoords"]
+MORE_PARTS = ["etcd", "etcd" + S3, "datacoords"]
 
 # Seconds for which a leader is frozen that is the DataCoord. Milvus's sessions in the cluster must outlast it.
 FROZEN = 5
@@ -41,8 +47,13 @@ def compare(_, milvus):
     """What is wrong with the answers that a user gets."""
     with open(RECORDED) as file:
         recorded = file.read().splitlines()
+    objects = milvus.objects
+    if isinstance(objects, Bucket):
+        with open(RECORDED_S3) as file:
+            instead = {json.loads(line)["step"]: line for line in file.read().splitlines()}
+        recorded = [instead.get(json.loads(line)["step"], line) for line in recorded]
     equal, different = 0, 0
-    for wanted, line in itertools.zip_longest(recorded, answers(milvus.port, milvus.objects)):
+    for wanted, line in itertools.zip_longest(recorded, answers(milvus.port, objects.staging, objects.publish)):
         if wanted == line:
             equal += 1
             continue
@@ -128,10 +139,12 @@ def datacoord_problems(name, result):
 
 def run_parts(options, folder):
     """Yields what is wrong with each part."""
-    for name, setup in SETUPS.items():
-        if name in options.only:
-            print(f"a user of {setup.told}, some minutes", flush=True)
-            yield run(name, options, folder, move_and_return if name in TAKEOVERS else compare)
+    uses = {**dict.fromkeys(TAKEOVERS, move_and_return), "backup": back_up_and_restore}
+    for name in PARTS + MORE_PARTS:
+        setup = name.removesuffix(S3)
+        if name in options.only and setup in SETUPS:
+            print(f"{name}: a user of {SETUPS[setup].told}, some minutes", flush=True)
+            yield run(name, options, folder, uses.get(setup, compare))
     if not options.minutes:
         return
     if "store-faults" in options.only:
@@ -156,6 +169,7 @@ def main():
     parser.add_argument("--programs", required=True, help="folder of the unpacked Milvus")
     parser.add_argument("--quorate", required=True)
     parser.add_argument("--etcd", required=True)
+    parser.add_argument("--minio", required=True)
     minutes = "how long each setup has faults; 0: not at all"
     parser.add_argument("--minutes", type=float, default=5, help=minutes)
     only = f"parts to run, with commas between them: {','.join(PARTS)} (the default), {','.join(MORE_PARTS)}"

@@ -168,8 +168,8 @@ class Quorate(Store):
         os.rename(self.settings + ".new", self.settings)
 
     def coordinate(self, objects):
-        """Makes them the DataCoord of the Milvus that keeps its objects in a folder, from the next start on."""
-        self.configure({"quorate.milvus.rootPath": "by-dev", "quorate.objectStore.url": objects})
+        """Makes them the DataCoord of Milvus from the next start on. `objects` are the settings of its object store."""
+        self.configure({"quorate.milvus.rootPath": "by-dev", **objects})
 
     def restart(self):
         """Restarts one replica after the other, the leader last."""

@@ -10,6 +10,7 @@ use quorate_rpc::proto::milvus::data::{
     SegmentIdRequest, SegmentStartPosition,
 };
 use quorate_rpc::proto::milvus::msg::{DataNodeTtMsg, MsgPosition};
+use quorate_rpc::proto::milvus::rootcoord::{AllocTimestampRequest, AllocTimestampResponse};
 use quorate_tests::ask;
 use quorate_tests::cluster::{Options, until};
 
@@ -100,6 +101,20 @@ async fn an_imported_segment_without_a_position_gets_the_checkpoint_of_its_chann
     milvus.answer(&key, order).await;
     cluster.watched(&channel_name(), Some(5)).await;
 
+    let timestamp = cluster.alloc_timestamps(1).await;
+    let root_coord = FakeServer::new(&Memory::new(())).on_path(
+        "/milvus.proto.rootcoord.RootCoord/AllocTimestamp",
+        move |(), _: AllocTimestampRequest| {
+            Ok(AllocTimestampResponse {
+                timestamp,
+                count: 1,
+                ..Default::default()
+            })
+        },
+    );
+    milvus
+        .start_part("rootcoord", 6, milvus.grant().await, root_coord)
+        .await;
     let wanted = SegmentIdRequest {
         count: 1,
         channel_name: channel_name(),

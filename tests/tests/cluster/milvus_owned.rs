@@ -40,7 +40,7 @@ async fn commands_on_a_collection_of_milvus_name_the_milvus_call_to_use() {
             "cannot be restored",
         ),
         ("index create --collection docs --field v", "create_index"),
-        ("index drop --collection docs", "drop_index"),
+        ("index drop v --collection docs", "drop_index"),
         ("index restore v --collection docs", "cannot be restored"),
         ("ingest data/sample.parquet --collection docs", "insert"),
         (

@@ -190,18 +190,20 @@ fn what_has_no_effect_is_named_in_one_line() {
     let warnings = loaded.warnings();
     assert!(
         warnings[0].contains("section etcd")
+            && warnings[0].contains("etcd.rootPath (only in Milvus")
             && warnings[0].contains("dataCoord.gc.lob.enabled (only in Milvus: collect unused"),
         "{warnings:?}"
     );
-    assert_eq!((loaded.unused.len(), warnings.len()), (2, 1));
+    assert_eq!((loaded.unused.len(), warnings.len()), (3, 1));
     // A file with all of Milvus's keys.
     let yaml: String = milvus_keys()
         .map(|(key, _)| format!("{key}: 1\n"))
         .collect();
     let warnings = from_yaml(&yaml).unwrap().warnings();
     let unnamed = format!("and {} more", milvus_keys().count() - 8);
+    let line = warnings.iter().find(|line| line.contains(&unnamed));
     assert!(
-        warnings[0].len() < 2000 && warnings[0].contains(&unnamed),
+        line.is_some_and(|line| line.len() < 2000),
         "{warnings:?}"
     );
     // On the command line it is no leftover of a file for Milvus.

@@ -1,0 +1,114 @@
+"""Where Milvus keeps its files: a directory, or a bucket on MinIO. Paths are those that Milvus uses."""
+import os
+import shutil
+import time
+
+from minio import Minio
+from minio.commonconfig import CopySource
+
+from processes import Process
+from stores import listens, own_hosts
+
+# Seconds in which MinIO must start.
+PATIENCE = 60
+PORT = 53900
+BUCKET, ACCESS_KEY, SECRET_KEY = "milvus", "milvus-test", "milvus-test-secret"
+
+
+class Directory:
+    def __init__(self, folder):
+        # Files to import are written below this directory, and then published.
+        self.root = self.staging = os.path.join(folder, "objects")
+        os.makedirs(self.root)
+
+    def __enter__(self):
+        return self
+
+    def __exit__(self, *_):
+        pass
+
+    def milvus_settings(self):
+        return {"localStorage.path": self.root}
+
+    def replica_settings(self):
+        return {"quorate.objectStore.url": self.root}
+
+    def publish(self, file):
+        """Makes a local file available to Milvus, and returns its path there."""
+        return file
+
+    def list(self, directory):
+        return [os.path.join(parent, name) for parent, _, names in os.walk(directory) for name in names]
+
+    def copy(self, source, target):
+        os.makedirs(os.path.dirname(target), exist_ok=True)
+        shutil.copy(source, target)
+
+
+class Bucket:
+    root = "files"
+
+    def __init__(self, folder, program):
+        (self.host,) = own_hosts(1)
+        self.staging, self.cache = os.path.join(folder, "staging"), os.path.join(folder, "cache")
+        os.makedirs(self.staging)
+        variables = {
+            **os.environ,
+            "MINIO_ROOT_USER": ACCESS_KEY,
+            "MINIO_ROOT_PASSWORD": SECRET_KEY,
+            "MINIO_BROWSER": "off",
+            # Otherwise it asks its makers for a newer release.
+            "MINIO_UPDATE": "off",
+        }
+        home = os.path.join(folder, "minio")
+        command = [program, "server", f"--address={self.host}:{PORT}", f"--certs-dir={home}/certs", f"{home}/data"]
+        self.process = Process(command, home + ".log", env=variables)
+        self.client = Minio(f"{self.host}:{PORT}", access_key=ACCESS_KEY, secret_key=SECRET_KEY, secure=False)
+
+    def __enter__(self):
+        self.process.start()
+        deadline = time.monotonic() + PATIENCE
+        while not listens(self.host, PORT):
+            if self.process.has_ended() or time.monotonic() > deadline:
+                self.process.kill()
+                raise RuntimeError(f"MinIO does not start; its log is {self.process.log}")
+            time.sleep(0.1)
+        self.client.make_bucket(BUCKET)
+        return self
+
+    def __exit__(self, *_):
+        self.process.kill()
+
+    def milvus_settings(self):
+        return {
+            "localStorage.path": self.cache,
+            "common.storageType": "minio",
+            "minio.address": self.host,
+            "minio.port": PORT,
+            "minio.accessKeyID": ACCESS_KEY,
+            "minio.secretAccessKey": SECRET_KEY,
+            "minio.bucketName": BUCKET,
+            "minio.rootPath": self.root,
+        }
+
+    def replica_settings(self):
+        return {
+            "quorate.objectStore.url": f"s3://{BUCKET}/{self.root}",
+            "quorate.objectStore.endpoint": f"http://{self.host}:{PORT}",
+            "quorate.objectStore.allowHttp": True,
+            "quorate.objectStore.accessKey": ACCESS_KEY,
+            "quorate.objectStore.secretKey": SECRET_KEY,
+        }
+
+    def publish(self, file):
+        """Makes a local file available to Milvus, and returns its path there."""
+        path = os.path.join("imports", os.path.relpath(file, self.staging))
+        if os.path.exists(file):
+            self.client.fput_object(BUCKET, path, file)
+        return path
+
+    def list(self, directory):
+        return [each.object_name for each in self.client.list_objects(BUCKET, f"{directory}/", recursive=True)]
+
+    def copy(self, source, target):
+        self.client.copy_object(BUCKET, target, CopySource(BUCKET, source))

@@ -7,7 +7,7 @@ use std::time::Duration;
 use arc_swap::ArcSwapOption;
 use parking_lot::RwLockReadGuard;
 use quorate_etcd_server::EtcdServer;
-use quorate_leadership::{DRILL_TICKET, Epoch, Loops, Node, Subsystem};
+use quorate_leadership::{Epoch, Loops, Node, Subsystem};
 use quorate_meta::State;
 use quorate_replica::Consensus;
 use quorate_replica::clock::Clocks;
@@ -181,7 +181,7 @@ impl Coordinator {
     pub fn store_alarm(&self) -> Option<(Alarm, String)> {
         let scope = self.scope.load();
         let alarm = scope.as_ref()?.owner.lock().as_ref()?.alarm()?;
-        (!self.state().has_gc_pause(DRILL_TICKET)).then_some(alarm)
+        (!self.state().is_drill()).then_some(alarm)
     }
 
     /// The alarm about too few data nodes, if there is one; only the leader knows.

@@ -20,12 +20,7 @@ use crate::loops::time::ClockWatch;
 use crate::node::Node;
 use crate::proposer::Proposer;
 use crate::read_barriers::ReadBarriers;
-
-/// The ticket of the pause of garbage collection with which a restored cluster begins. The pause ends when the cluster
-/// has an object store for itself.
-pub const RESTORE_TICKET: &str = "restore";
-/// The same for a drill, in which the snapshot's cluster goes on. The new one writes nothing into its object store.
-pub const DRILL_TICKET: &str = "restore-drill";
+use crate::restore;
 
 /// One epoch of leadership.
 pub struct Epoch {
@@ -67,7 +62,7 @@ impl Epoch {
         let clock =
             TimestampAllocator::new(term, clocks, bound, settings.clock_window, proposer.clone());
         let first = clock.alloc(1).await?;
-        Ok(Arc::new(Self {
+        let epoch = Arc::new(Self {
             term,
             clock,
             ids: IdAllocator::new(term, settings.id_window, proposer.clone()),
@@ -77,7 +72,9 @@ impl Epoch {
             consensus: node.consensus().clone(),
             proposer,
             reader: node.reader().clone(),
-        }))
+        });
+        restore::complete(node, &epoch).await?;
+        Ok(epoch)
     }
 
     /// Waits for the next round of a loop. Returns false when the epoch has ended.
@@ -209,10 +206,7 @@ fn after_restore(state: &State, shown: WallClocks) -> Option<pb::Stamped> {
     let from = state.clock_bound().max(state.now());
     let to = Ts::from_ms(shown.reached_ms.unwrap_or(shown.own_ms));
     let ahead_ms = to.ms_since(from);
-    let is_restored = [RESTORE_TICKET, DRILL_TICKET]
-        .into_iter()
-        .any(|ticket| state.has_gc_pause(ticket));
-    if !is_restored || ahead_ms <= APART_MS {
+    if state.restore_ticket().is_none() || ahead_ms <= APART_MS {
         return None;
     }
     let command = match state.feature_level() >= AGREED_TIME {

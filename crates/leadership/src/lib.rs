@@ -18,12 +18,13 @@ pub mod own_state;
 mod physical;
 mod proposer;
 mod read_barriers;
+mod restore;
 mod settings;
 pub mod snapshots;
 
 pub use clock::TimestampAllocator;
 pub use clock_gap::clocks_behind_ms;
-pub use epoch::{DRILL_TICKET, Epoch, RESTORE_TICKET};
+pub use epoch::Epoch;
 pub use error::{CoordError, Result};
 pub use ids::IdAllocator;
 pub use lifecycle::Subsystem;

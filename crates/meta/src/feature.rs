@@ -105,6 +105,9 @@ pub const MILVUS_NAMES: u32 = 6;
 /// Level 6: events say which nodes are index nodes, and a new node replaces only a missing one of its own role.
 pub const NODE_ROLES: u32 = 6;
 
+/// Level 6: the first leader of a restored cluster skips ids and revisions by the time, so the restore need not.
+pub const RESTORE_BY_TIME: u32 = 6;
+
 /// A level that only a newer release supports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(

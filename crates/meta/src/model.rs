@@ -8,6 +8,7 @@ pub mod index;
 mod job;
 pub mod milvus_name;
 mod node;
+pub mod restore;
 pub mod schema;
 pub mod segment;
 mod stream_position;

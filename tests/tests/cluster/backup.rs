@@ -9,7 +9,8 @@ use serde_json::Value;
 
 /// Tables that a restored cluster starts anew: its windows of ids and timestamps, the data nodes, the owners of
 /// channels, the pause of garbage collection, and the revision behind etcd's API. What happened there is told, too.
-const RENEWED: [&str; 7] = [
+const RENEWED: [&str; 8] = [
+    "audit trail",
     "windows",
     "channels",
     "data nodes",

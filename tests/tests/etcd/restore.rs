@@ -24,6 +24,60 @@ pub async fn restored(file: &str) -> Cluster {
 }
 
 #[tokio::test]
+async fn no_restore_allocates_what_an_earlier_one_has_allocated() {
+    let save = async |cluster: &Cluster| {
+        let file = cluster.folder().join("backup").display().to_string();
+        cluster.json(&["snapshot", "save", &file]).await;
+        file
+    };
+    let allocate = async |cluster: &Cluster| {
+        let revision = put(cluster, "k", "1").await;
+        let timestamp = cluster.alloc_timestamps(1).await as i64;
+        [revision, cluster.alloc_ids(1).await, timestamp]
+    };
+    let original = Cluster::start(Options::new(1, 0)).await;
+    let first = save(&original).await;
+    let child = restored(&first).await;
+    let mut before = allocate(&child).await;
+    let second = save(&child).await;
+    for file in [&first, &second, &second, &first] {
+        let cluster = restored(file).await;
+        let now = allocate(&cluster).await;
+        assert!(
+            now.iter().zip(before).all(|(now, before)| *now > before),
+            "{now:?} after {before:?}"
+        );
+        before = now;
+    }
+}
+
+#[tokio::test]
+async fn a_restore_leaves_one_event_and_skips_revisions_once() {
+    let old = Cluster::start(Options::new(1, 0)).await;
+    let file = old.folder().join("backup").display().to_string();
+    let saved = old.json(&["snapshot", "save", &file]).await;
+    let mut new = restored(&file).await;
+    let revision = put(&new, "k", "1").await;
+    new.kill_replica(0).await;
+    new.start_replica(0);
+    new.serves().await;
+    assert_eq!(put(&new, "k", "2").await, revision + 1);
+    let events = new.json(&["events"]).await.to_string();
+    assert_eq!(
+        events.matches("Restored from the snapshot of 2").count(),
+        1,
+        "{events}"
+    );
+    assert!(
+        events.contains(&format!(
+            "of cluster {}",
+            saved["cluster_id"].as_str().unwrap()
+        )),
+        "{events}"
+    );
+}
+
+#[tokio::test]
 async fn revisions_go_on_behind_all_that_the_old_cluster_gave() {
     let old = Cluster::start(Options::new(1, 0)).await;
     put(&old, "kept", "1").await;

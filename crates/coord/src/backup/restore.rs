@@ -8,9 +8,10 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate_leadership::{DRILL_TICKET, RESTORE_TICKET};
 use quorate_meta::command::{Command, encode_entry, unfenced};
-use quorate_meta::{Ts, pb};
+use quorate_meta::feature::RESTORE_BY_TIME;
+use quorate_meta::model::restore::{DRILL_TICKET, ORIGIN_TICKET, RESTORE_TICKET};
+use quorate_meta::{State, Ts, pb};
 use quorate_raft_store::{
     DataDirIdentity, FORMAT_VERSION, Member, MemberId, Membership, Options, Payload, Restore,
     RestoreError, Restored, SnapshotSummary,
@@ -21,13 +22,10 @@ use quorate_rpc::channel::check_address;
 use super::{BackupError, SnapshotFile};
 use crate::wire::hex;
 
-/// Ids that a restored cluster skips. To reach them, the other cluster would have to give out a million a second for
-/// twelve days after the snapshot.
+/// Ids, data node ids and revisions that are skipped for replicas of earlier releases. Those of this release skip by the
+/// time.
 const IDS_BURNT: u64 = 1 << 40;
-/// Ids of data nodes that it skips likewise. Each registration takes one.
 const NODE_IDS_BURNT: u64 = 1 << 20;
-/// Revisions of the store behind etcd's API that it skips likewise. Each change takes one, and watchers resume after
-/// the last one they saw.
 const REVISIONS_BURNT: u64 = 1_000_000_000;
 /// Milliseconds by which a cluster's timestamps may be ahead of its clock: the window on the log, and the lead of a
 /// leader that is asked for many. Leaders start at their own time or after this, whichever is later.
@@ -69,7 +67,10 @@ pub struct RestorePlan {
     /// This member.
     pub node_id: MemberId,
     membership: Membership,
-    first: Bytes,
+    /// The snapshot's cluster and time.
+    origin: String,
+    created_ms: u64,
+    ticket: &'static str,
 }
 
 /// Plans the member called `own` in a cluster of `members` with the rows of `snapshot`. The token distinguishes
@@ -124,7 +125,9 @@ pub fn plan(
         cluster_id,
         node_id,
         membership,
-        first: first_entry(snapshot.manifest.created_ms, ticket),
+        origin: snapshot.manifest.cluster_id.clone(),
+        created_ms: snapshot.manifest.created_ms,
+        ticket,
     })
 }
 
@@ -134,7 +137,8 @@ fn cluster_id<'a>(
     token: &str,
     drill: bool,
 ) -> String {
-    let mut hasher = blake3::Hasher::new_derive_key("quorate 2026 id of a restored cluster");
+    // The key changes with the first entry, so that members with different entries never form one cluster.
+    let mut hasher = blake3::Hasher::new_derive_key("quorate 2026 id of a restored cluster, 2");
     hasher.update(snapshot);
     let addresses = members.flat_map(|member| [&member.peer_addr, &member.client_addr]);
     for part in std::iter::once(token).chain(addresses.map(String::as_str)) {
@@ -149,16 +153,30 @@ fn cluster_id<'a>(
     hex(&hash.as_bytes()[..16])
 }
 
-/// The first log entry of the restored cluster.
-fn first_entry(created_ms: u64, ticket: &str) -> Bytes {
-    let command = Command::RestoreCluster(pb::RestoreCluster {
-        ids_burnt: IDS_BURNT,
-        node_ids_burnt: NODE_IDS_BURNT,
-        clock_bound: Ts::from_ms(created_ms.saturating_add(CLOCK_LEAD_MS)).0,
-        gc_ticket: ticket.to_owned(),
-        revisions_burnt: REVISIONS_BURNT,
+/// The first log entry of the restored cluster. `state` is the snapshot's.
+fn first_entry(state: &State, plan: &RestorePlan) -> Bytes {
+    // A constant skip could take a cluster that was restored before beyond the numbers that follow from the time.
+    let skip = |count| {
+        if state.feature_level() < RESTORE_BY_TIME {
+            count
+        } else {
+            1
+        }
+    };
+    let restore = Command::RestoreCluster(pb::RestoreCluster {
+        ids_burnt: skip(IDS_BURNT),
+        node_ids_burnt: skip(NODE_IDS_BURNT),
+        clock_bound: Ts::from_ms(plan.created_ms.saturating_add(CLOCK_LEAD_MS)).0,
+        gc_ticket: plan.ticket.to_owned(),
+        revisions_burnt: skip(REVISIONS_BURNT),
     });
-    encode_entry(vec![unfenced(Ts::from_ms(created_ms), command)])
+    let created = Ts::from_ms(plan.created_ms);
+    let origin = Command::PauseGc(pb::PauseGc {
+        ticket: format!("{ORIGIN_TICKET}{}", plan.origin),
+        collection_id: 0,
+        until: created.max(state.now()).plus_ms(1).0,
+    });
+    encode_entry(vec![unfenced(created, restore), unfenced(created, origin)])
 }
 
 /// Restores that member into `data_dir`. `last` is the last frame of the file as it was verified. `each` gets the
@@ -179,13 +197,13 @@ pub async fn restore(
         node_id: plan.node_id,
     };
     let machine = Arc::new(MetaMachine::new());
-    let mut restore = Restore::begin(data_dir, identity, machine, &Options::default())?;
+    let mut restore = Restore::begin(data_dir, identity, machine.clone(), &Options::default())?;
     let taken = file.read_all(each, |frame| restore.push(frame)).await?;
     if taken != *last {
         return Err(RestoreFailed::Changed(file.display_name().to_owned()));
     }
-    let first = Payload(plan.first.clone());
-    Ok(restore.finish(plan.membership.clone(), first).await?)
+    let first = || Payload(first_entry(&machine.read(), plan));
+    Ok(restore.finish_with(plan.membership.clone(), first).await?)
 }
 
 #[cfg(test)]
@@ -233,7 +251,8 @@ mod tests {
         for other in &plans {
             assert_eq!(other.cluster_id, plans[0].cluster_id);
             assert_eq!(other.membership, plans[0].membership);
-            assert_eq!(other.first, plans[0].first);
+            let first = |plan| first_entry(&State::default(), plan);
+            assert_eq!(first(other), first(&plans[0]));
         }
     }
 

@@ -21,7 +21,7 @@ use crate::coordinator::Coordinator;
 use crate::error::{CoordError, Result};
 use crate::leader::Scope;
 use crate::loops::gc::{self, GcTotals, OrphanScan, StoreOwnership};
-use quorate_leadership::{DRILL_TICKET, RESTORE_TICKET};
+use quorate_meta::model::restore::{DRILL_TICKET, RESTORE_TICKET};
 
 /// Most segments that a plan names.
 const NAMED_MAX: usize = 10_000;

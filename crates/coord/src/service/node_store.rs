@@ -12,7 +12,7 @@ use crate::coordinator::Coordinator;
 use crate::error::{CoordError, Result};
 use crate::leader::Scope;
 use crate::loops::gc::StoreOwnership;
-use quorate_leadership::{DRILL_TICKET, RESTORE_TICKET};
+use quorate_meta::model::restore::RESTORE_TICKET;
 
 /// What the leader knows of the cluster's object store.
 struct Known {
@@ -74,7 +74,7 @@ impl Coordinator {
                     (known, _) => known,
                 },
                 is_restored: state.has_gc_pause(RESTORE_TICKET),
-                is_drill: state.has_gc_pause(DRILL_TICKET),
+                is_drill: state.is_drill(),
             };
             (known, state.feature_level(), state.counts().segments == 0)
         };

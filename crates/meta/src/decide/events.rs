@@ -86,7 +86,13 @@ fn new_leader(state: &State, ctx: Ctx, command: &Command, row: &pb::Singleton) -
     };
     // A leader of an earlier build does not say who it is.
     let id = i64::try_from(begin.node_id).ok().filter(|id| *id != 0)?;
-    let before = state.events_of(EventKind::Leader).next_back();
+    // The leaders of the snapshot's cluster are not this one's predecessors.
+    let is_first =
+        state.feature_level() >= feature::RESTORE_BY_TIME && state.pending_restore().is_some();
+    let before = state
+        .events_of(EventKind::Leader)
+        .next_back()
+        .filter(|_| !is_first);
     Some(EventRow {
         // The command has no time of its own, and the cluster may have been off for long.
         at: Ts::from_ms(begin.wall_ms).max(ctx.now).0,

@@ -11,6 +11,7 @@ use crate::state::{Delta, State, StateChange, StateEvent};
 /// The first command of a restored cluster. The data nodes of the snapshot's cluster are not this
 /// one's; they register again. Nothing is collected until an operator has said that no other cluster
 /// uses the same objects: what is unknown here may be live there.
+/// The first leader repeats it, with the numbers of ids that follow from the time.
 pub(super) fn restore_cluster(
     state: &State,
     cmd: &pb::RestoreCluster,

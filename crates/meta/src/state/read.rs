@@ -93,6 +93,11 @@ impl State {
         self.live_collection(*self.names.get(name)?)
     }
 
+    /// The id that the next data node gets.
+    pub fn next_node_id(&self) -> i64 {
+        self.singleton.next_node_id.max(1)
+    }
+
     /// The live collection that a user means: by its name, or by what Milvus calls it.
     pub fn find_collection(&self, name: &str) -> Option<&Arc<pb::CollectionRow>> {
         let is_called = |row: &&Arc<pb::CollectionRow>| {

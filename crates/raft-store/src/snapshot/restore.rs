@@ -112,9 +112,21 @@ impl<M: StateMachine> Restore<M> {
     /// # Errors
     /// The snapshot is not whole, this release cannot read its rows, or the disk failed.
     pub async fn finish(
-        mut self,
+        self,
         membership: Membership,
         first: Payload,
+    ) -> Result<Restored, RestoreError> {
+        self.finish_with(membership, || first).await
+    }
+
+    /// Like [`finish`](Self::finish), but calls `first` once the state machine has loaded the snapshot.
+    ///
+    /// # Errors
+    /// As [`finish`](Self::finish).
+    pub async fn finish_with(
+        mut self,
+        membership: Membership,
+        first: impl FnOnce() -> Payload,
     ) -> Result<Restored, RestoreError> {
         let Some(parts) = self.parts.take() else {
             return Err(io::Error::other("the restore has ended").into());
@@ -131,7 +143,7 @@ impl<M: StateMachine> Parts<M> {
     async fn finish(
         mut self,
         membership: Membership,
-        first: Payload,
+        first: impl FnOnce() -> Payload,
     ) -> Result<(Restored, DataDir), RestoreError> {
         if membership.get_node(&self.identity.node_id).is_none() {
             return Err(io::Error::new(
@@ -162,7 +174,7 @@ impl<M: StateMachine> Parts<M> {
         let (done, wait) = TypeConfig::oneshot();
         let entry = Entry {
             log_id: next,
-            payload: EntryPayload::Normal(first),
+            payload: EntryPayload::Normal(first()),
         };
         self.log.append([entry], IOFlushed::signal(done)).await?;
         wait.await.map_err(io::Error::other)??;

@@ -202,10 +202,7 @@ fn what_has_no_effect_is_named_in_one_line() {
     let warnings = from_yaml(&yaml).unwrap().warnings();
     let unnamed = format!("and {} more", milvus_keys().count() - 8);
     let line = warnings.iter().find(|line| line.contains(&unnamed));
-    assert!(
-        line.is_some_and(|line| line.len() < 2000),
-        "{warnings:?}"
-    );
+    assert!(line.is_some_and(|line| line.len() < 2000), "{warnings:?}");
     // On the command line it is no leftover of a file for Milvus.
     let error = with("", &[], &[("dataCoord.brokerTimeout", "5")]).unwrap_err();
     assert!(error.to_string().contains("has no effect here"), "{error}");

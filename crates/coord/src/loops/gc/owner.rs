@@ -19,7 +19,7 @@ use crate::alarm::Alarm;
 use crate::coordinator::Coordinator;
 use crate::error::{CoordError, Result};
 use crate::leader::Scope;
-use quorate_leadership::{DRILL_TICKET, RESTORE_TICKET};
+use quorate_meta::model::restore::{DRILL_TICKET, RESTORE_TICKET};
 
 /// Time between two attempts to find the owner while the store does not answer.
 const PAUSE: Duration = Duration::from_secs(10);
@@ -243,7 +243,7 @@ pub(crate) async fn claim_by_order(
 /// Whether the cluster that the marker names seems to be gone.
 async fn may_take_over(gc: &Gc<'_>, marker: &StoreOwner) -> Result<()> {
     let id = &marker.cluster_id;
-    let why = if gc.coordinator.state().has_gc_pause(DRILL_TICKET) {
+    let why = if gc.coordinator.state().is_drill() {
         format!(
             "this cluster was restored as a drill, and the object store belongs to cluster {id}; if it is a copy that only \
              this cluster uses, add --force"

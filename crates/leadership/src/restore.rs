@@ -1,0 +1,118 @@
+//! The first leader of a restored cluster moves its ids and revisions beyond all that any other cluster has used.
+//!
+//! A snapshot cannot know what its cluster, or another one restored from it, did later. But every cluster allocates more
+//! slowly than the rates here, so the time gives numbers that none has reached yet.
+
+use std::time::{Duration, UNIX_EPOCH};
+
+use quorate_meta::command::Command;
+use quorate_meta::model::restore::ORIGIN_TICKET;
+use quorate_meta::pb;
+
+use crate::epoch::Epoch;
+use crate::error::Result;
+use crate::node::Node;
+
+/// 2025-01-01, in milliseconds since the Unix epoch.
+const ORIGIN_MS: u64 = 1_735_689_600_000;
+/// A clock that is centuries ahead must not move ids into Milvus's range.
+const ELAPSED_MS_MAX: u64 = 1 << 43;
+
+/// How fast a counter may grow, and what is skipped if it is ahead of the time all the same.
+struct Counter {
+    per_ms: u64,
+    fallback: u64,
+}
+
+/// These stay below 2^53, which JavaScript can represent, until 2059.
+const IDS: Counter = Counter {
+    per_ms: 8192,
+    fallback: 1 << 40,
+};
+const REVISIONS: Counter = Counter {
+    per_ms: 1024,
+    fallback: 1_000_000_000,
+};
+const NODE_IDS: Counter = Counter {
+    per_ms: 1,
+    fallback: 1 << 20,
+};
+
+impl Counter {
+    fn skipped(&self, current: i64, now_ms: u64) -> u64 {
+        let floor = now_ms.saturating_sub(ORIGIN_MS).min(ELAPSED_MS_MAX) * self.per_ms;
+        match floor.saturating_sub(current.unsigned_abs()) {
+            0 => self.fallback,
+            missing => missing,
+        }
+    }
+}
+
+/// Completes a restore before the epoch serves. If the leader fails meanwhile, the next one repeats it.
+pub(crate) async fn complete(node: &Node, epoch: &Epoch) -> Result<()> {
+    let Some(pending) = node.state().pending_restore() else {
+        return Ok(());
+    };
+    let now_ms = epoch.clock.stamp().ms();
+    let revision = node.consensus().store().machine().events().revision();
+    let skip = {
+        let state = node.state();
+        pb::RestoreCluster {
+            ids_burnt: IDS.skipped(state.id_bound(), now_ms),
+            node_ids_burnt: NODE_IDS.skipped(state.next_node_id(), now_ms),
+            revisions_burnt: REVISIONS.skipped(revision, now_ms),
+            gc_ticket: pending.ticket.to_owned(),
+            clock_bound: 0,
+        }
+    };
+    epoch
+        .propose_unfenced_essential(Command::RestoreCluster(skip))
+        .await?;
+
+    let taken = humantime::format_rfc3339_seconds(
+        UNIX_EPOCH + Duration::from_secs((pending.taken_at.ms() / 1000).min(u32::MAX.into())),
+    );
+    let record = pb::RecordAction {
+        who: "snapshot restore".into(),
+        what: format!(
+            "Restored from the snapshot of {taken} of cluster {}",
+            pending.cluster_id
+        ),
+    };
+    // The earliest feature levels have no audit trail.
+    if let Ok(reply) = epoch
+        .propose_unfenced_essential(Command::RecordAction(record))
+        .await
+    {
+        let end = pb::EndAction {
+            number: reply.id.unsigned_abs(),
+            outcome: "done".into(),
+        };
+        epoch
+            .propose_unfenced_essential(Command::EndAction(end))
+            .await?;
+    }
+    let ticket = format!("{ORIGIN_TICKET}{}", pending.cluster_id);
+    let resume = Command::ResumeGc(pb::ResumeGc {
+        ticket,
+        collection_id: 0,
+    });
+    epoch.propose_unfenced_essential(resume).await.map(drop)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_later_restore_starts_higher_whichever_snapshot_it_has() {
+        let now_ms = ORIGIN_MS + 60_000_000_000;
+        let start = |current: i64, at_ms| current + IDS.skipped(current, at_ms) as i64;
+        let first = start(5000, now_ms);
+        let used = first + 1_000_000;
+        assert!(start(5000, now_ms + 1000) > used);
+        assert_eq!(start(used, now_ms + 1000), start(5000, now_ms + 1000));
+        assert!(start(used, 0) > used, "the clock is behind");
+        assert!(start(5000, u64::MAX) < 1 << 58, "the clock is far ahead");
+    }
+}

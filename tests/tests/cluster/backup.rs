@@ -463,3 +463,48 @@ async fn a_stopped_replicas_folder_is_read_and_not_changed() {
         &["no cluster"],
     );
 }
+
+#[tokio::test]
+async fn a_snapshot_is_current_or_comes_with_a_warning() {
+    let mut cluster = Cluster::start(Options::new(3, 0)).await;
+    let behind = cluster.follower().await;
+    cluster.kill_replica(behind).await;
+    cluster.put("k", "acknowledged").await;
+    let leader = cluster.leader().await;
+    let written = cluster.status(leader).await.unwrap().applied_index;
+    let others: Vec<usize> = (0..3).filter(|index| *index != behind).collect();
+    for index in &others {
+        cluster.kill_replica(*index).await;
+    }
+    cluster.start_replica(behind);
+    until("it responds", async || cluster.status(behind).await).await;
+    let file = text(&cluster.folder().join("one"));
+    let address = cluster.ports(behind).client.to_string();
+    let save = [
+        "snapshot",
+        "save",
+        &file,
+        "--endpoints",
+        &address,
+        "-o",
+        "json",
+    ];
+    let stale = cluster.cli(&save).await;
+    let warning = String::from_utf8_lossy(&stale.stderr);
+    assert!(
+        stale.status.success() && warning.contains("may lack acknowledged writes"),
+        "{stale:?}"
+    );
+
+    for index in others {
+        cluster.start_replica(index);
+    }
+    let current = until("there is no warning", async || {
+        let saved = cluster.cli(&save).await;
+        (saved.status.success() && !String::from_utf8_lossy(&saved.stderr).contains("warning"))
+            .then_some(saved)
+    })
+    .await;
+    let current: Value = serde_json::from_slice(&current.stdout).unwrap();
+    assert!(current["index"].as_u64() >= Some(written), "{current}");
+}

@@ -1,7 +1,6 @@
 //! Saves a snapshot on schedule to where the cluster keeps them, and deletes old ones.
 //!
 //! The names of the files there say when the next one is due, so a new leader continues the schedule.
-//! A snapshot needs no lease: whoever takes it, it is correct for its log index.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -57,7 +56,8 @@ async fn save_when_due(coordinator: &Coordinator, scope: &Scope, interval: Durat
     let state = coordinator.consensus().store();
     let scrubbed = state.scrub_in_background().await;
     scrubbed.map_err(|error| CoordError::Internal(format!("the state is not sound: {error}")))?;
-    let (created_ms, read) = coordinator.read_snapshot().await?;
+    scope.confirm().await?;
+    let (created_ms, read) = coordinator.read_snapshot(true).await?;
     let name = SnapshotName {
         cluster_id: cluster_id.clone(),
         created_ms,

@@ -19,14 +19,18 @@ const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(30);
 pub type SnapshotStream = BoxStream<'static, std::result::Result<SaveSnapshotResponse, Status>>;
 
 impl Coordinator {
-    /// Reads the current state. Also returns the time of that, in milliseconds since the Unix epoch.
+    /// Reads this replica's state. Also returns its time, in milliseconds since the Unix epoch: now if it `is_current`.
     ///
     /// # Errors
     /// Too many snapshots are being read already, or the disk failed.
-    pub(crate) async fn read_snapshot(&self) -> Result<(u64, SnapshotExport)> {
+    pub(crate) async fn read_snapshot(&self, is_current: bool) -> Result<(u64, SnapshotExport)> {
         let permit = self.node().snapshot_permit()?;
         let failed = |error: std::io::Error| CoordError::Internal(format!("snapshot: {error}"));
-        let created_ms = self.node().clocks_ms();
+        let now_ms = self.node().clocks_ms();
+        let created_ms = match is_current {
+            true => now_ms,
+            false => self.state().now().ms().clamp(1, now_ms.max(1)),
+        };
         let origin = SnapshotOrigin {
             cluster_id: self.consensus().cluster_id(),
             created_ms,
@@ -42,18 +46,24 @@ impl Coordinator {
         Ok((created_ms, read))
     }
 
-    /// Reads the state for a client, at or after a log index.
+    /// Reads the state for a client, at or after a log index. `is_current`: this replica has caught up with a leader
+    /// since the request arrived.
     ///
     /// # Errors
     /// As above, or this replica does not get as far in time.
-    pub async fn save_snapshot(&self, request: SaveSnapshotRequest) -> Result<SnapshotStream> {
+    pub async fn save_snapshot(
+        &self,
+        request: SaveSnapshotRequest,
+        is_current: bool,
+    ) -> Result<SnapshotStream> {
         let index = request.min_index;
         self.consensus()
             .wait_applied(index, CATCH_UP_TIMEOUT)
             .await?;
-        let (_, read) = self.read_snapshot().await?;
+        let (created_ms, read) = self.read_snapshot(is_current).await?;
         let first = SaveSnapshotResponse {
             bytes_estimate: read.bytes,
+            stale_as_of_ms: if is_current { 0 } else { created_ms },
             ..Default::default()
         };
         let frames = read.frames.map(|frame| match frame {

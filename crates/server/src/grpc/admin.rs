@@ -25,6 +25,9 @@ fn moved(answer: &Response<admin::MoveMilvusResponse>) -> String {
     }
 }
 
+/// How long a replica tries to catch up with a leader before it sends a snapshot that is marked as stale.
+const SNAPSHOT_CATCH_UP: std::time::Duration = std::time::Duration::from_secs(5);
+
 /// What a caller may do over HTTP.
 fn allowed(caller: &admin::WhoAmIResponse) -> Vec<String> {
     let Ok(role) = caller.role.parse::<Role>() else {
@@ -280,7 +283,12 @@ impl Admin for Services {
     ) -> Answer<Self::SaveSnapshotStream> {
         let (who, what) = self.told(&request);
         // It shows the state before its entry in the trail. Nothing of it is sent before that is recorded.
-        let answer = ours!(self, request, save_snapshot)?;
+        let coordinator = self.host.coordinator()?;
+        // Without a leader an old state is still worth saving.
+        let caught_up = tokio::time::timeout(SNAPSHOT_CATCH_UP, self.host.catch_up()).await;
+        let saved =
+            coordinator.save_snapshot(request.into_inner(), matches!(caught_up, Ok(Ok(()))));
+        let answer = Response::new(saved.await.map_err(|error| error.to_grpc())?);
         let recorded = self.host.record(Duty::Own, &who, &what).await?;
         recorded.end("started".to_owned()).await;
         Ok(answer)

@@ -1,17 +1,18 @@
 //! `quorate snapshot save`: asks one replica for its state and writes it into a file, or to stdout.
 
 use std::io;
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 use bytes::Bytes;
 use futures::{Stream, StreamExt};
+use quorate_meta::text::format_duration;
 use quorate_raft_store::SnapshotReceiver;
 use quorate_rpc::Client;
 use quorate_rpc::proto::quorate::admin::{SaveSnapshotRequest, SaveSnapshotResponse};
 use tonic::{Status, Streaming};
 
-use super::SnapshotView;
 use super::target::Target;
+use super::{SnapshotView, at_ms};
 use crate::answer::CommandAnswer;
 use crate::cmd::progress::Progress;
 use crate::cmd::{admin, refused, within};
@@ -38,9 +39,11 @@ pub(super) async fn run(context: &Context, args: Args) -> Result<CommandAnswer, 
     let target = Target::at(&args.file)?;
     let client = context.client()?;
     let cancel = shutdown::token(false)?;
-    let (mut messages, replica) = begin(&client, args.min_index).await?;
-    let first = next(&mut messages).await.map_err(refused)?;
-    let bytes_estimate = first.map_or(0, |first| first.bytes_estimate);
+    let Source {
+        address: replica,
+        first,
+        messages,
+    } = begin(&client, args.min_index).await?;
     let mut progress = Progress::new("saving", "bytes");
     let (mut receiver, mut received) = (SnapshotReceiver::default(), 0);
     let frames = Box::pin(frames(messages).take_until(cancel.cancelled()));
@@ -49,7 +52,7 @@ pub(super) async fn run(context: &Context, args: Args) -> Result<CommandAnswer, 
             Some(frame) => {
                 receiver.push(frame)?;
                 received += frame.len() as u64;
-                progress.at(received, bytes_estimate);
+                progress.at(received, first.bytes_estimate);
                 Ok(())
             }
             None if receiver.is_complete() => Ok(()),
@@ -61,6 +64,9 @@ pub(super) async fn run(context: &Context, args: Args) -> Result<CommandAnswer, 
         .await
         .map_err(|error| error.context(format!("snapshot of {replica}")))?;
     drop(progress);
+    if first.stale_as_of_ms != 0 {
+        warn_of_stale_state(&replica, first.stale_as_of_ms);
+    }
     let view = SnapshotView::new(target.place(), bytes, &receiver.finish()?, None);
     let text = format!("saved from {replica}\n\n{}", view.text());
     if matches!(target, Target::Stdout) {
@@ -70,25 +76,72 @@ pub(super) async fn run(context: &Context, args: Args) -> Result<CommandAnswer, 
     CommandAnswer::new(&view, text)
 }
 
-/// The first replica of those given that sends its state, and its address.
-async fn begin(
-    client: &Client,
-    min_index: u64,
-) -> Result<(Streaming<SaveSnapshotResponse>, String), CliError> {
-    let mut failed = None;
-    for address in client.endpoints() {
+/// A replica that has begun to send its state.
+struct Source {
+    address: String,
+    first: SaveSnapshotResponse,
+    messages: Streaming<SaveSnapshotResponse>,
+}
+
+async fn open(client: &Client, address: &str, min_index: u64) -> Result<Source, CliError> {
+    let opening = async {
         let request = within(SaveSnapshotRequest { min_index }, BEGIN_TIMEOUT);
-        let asked = async {
-            let replica = client.channel_to(&address).await?;
-            let answer = admin(replica).save_snapshot(request).await;
-            answer.map_err(refused).map(tonic::Response::into_inner)
-        };
-        match asked.await {
-            Ok(messages) => return Ok((messages, address)),
-            Err(error) => failed = Some(error.context(format!("{address} sends no snapshot"))),
+        let replica = client.channel_to(address).await?;
+        let mut messages = admin(replica)
+            .save_snapshot(request)
+            .await
+            .map_err(refused)?
+            .into_inner();
+        let first = next(&mut messages)
+            .await
+            .map_err(refused)?
+            .unwrap_or_default();
+        Ok::<_, CliError>(Source {
+            address: address.to_owned(),
+            first,
+            messages,
+        })
+    };
+    opening
+        .await
+        .map_err(|error| error.context(format!("{address} sends no snapshot")))
+}
+
+/// The first replica of those given whose state is current; without one, that with the newest state.
+async fn begin(client: &Client, min_index: u64) -> Result<Source, CliError> {
+    let mut failed = CliError::usage("no replica was named");
+    let mut newest: Option<(u64, String)> = None;
+    let mut addresses = client.endpoints().into_iter().peekable();
+    while let Some(address) = addresses.next() {
+        match open(client, &address, min_index).await {
+            Ok(source) => {
+                let as_of_ms = source.first.stale_as_of_ms;
+                let is_best = addresses.peek().is_none()
+                    && newest.as_ref().is_none_or(|(ms, _)| *ms <= as_of_ms);
+                if as_of_ms == 0 || is_best {
+                    return Ok(source);
+                }
+                newest = newest.max(Some((as_of_ms, address)));
+            }
+            Err(error) => failed = error,
         }
     }
-    Err(failed.unwrap_or_else(|| CliError::usage("no replica was named")))
+    match newest {
+        Some((_, address)) => open(client, &address, min_index).await,
+        None => Err(failed),
+    }
+}
+
+fn warn_of_stale_state(replica: &str, as_of_ms: u64) {
+    let now_ms = UNIX_EPOCH
+        .elapsed()
+        .map_or(0, |since| since.as_secs() * 1000);
+    quorate_runtime::stderr::tell!(
+        "warning: no replica reached a leader, so the snapshot may lack acknowledged writes; it has the state of {replica} \
+         as of {}, {} ago",
+        at_ms(as_of_ms),
+        format_duration(now_ms.saturating_sub(as_of_ms))
+    );
 }
 
 async fn next(

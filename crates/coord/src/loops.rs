@@ -19,9 +19,10 @@ mod tombstones;
 mod unsettled_channels;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use quorate_leadership::Loops;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 
 use crate::coordinator::Coordinator;
 use crate::leader::Scope;
@@ -44,6 +45,16 @@ pub(crate) fn add_all(coordinator: &Arc<Coordinator>, scope: &Arc<Scope>, loops:
             ))
         };
     }
+    // Loops that contact Milvus, or write outside the replicas' directories.
+    macro_rules! add_outbound {
+        ($add:ident, $name:literal, $run:expr) => {
+            $add!($name, move |coordinator, scope| run_after_drill(
+                coordinator,
+                scope,
+                $run
+            ))
+        };
+    }
     add_settled!("segments", segments::run);
     add_settled!("channels", channels::run);
     add!("data-nodes", nodes::run);
@@ -56,16 +67,37 @@ pub(crate) fn add_all(coordinator: &Arc<Coordinator>, scope: &Arc<Scope>, loops:
     add_settled!("index", jobs::index::run);
     add_settled!("analysis", jobs::analyze::run);
     add!("row-hashes", checks::run);
-    add!("milvus", milvus::session::run);
-    add_settled!("deltalog-copies", milvus::deltalogs::sweep);
-    add_settled!("milvus-collections", milvus::root_coord::collections::run);
-    add_settled!("milvus-stuck", milvus::stuck::run);
-    add!("root-coord", milvus::root_coord::follow::run);
+    add_outbound!(add, "milvus", milvus::session::run);
+    add_outbound!(add_settled, "deltalog-copies", milvus::deltalogs::sweep);
+    add_outbound!(
+        add_settled,
+        "milvus-collections",
+        milvus::root_coord::collections::run
+    );
+    add_outbound!(add_settled, "milvus-stuck", milvus::stuck::run);
+    add_outbound!(add, "root-coord", milvus::root_coord::follow::run);
     if let Some(interval) = coordinator.settings().snapshot.schedule {
-        add!("snapshots", move |coordinator, scope| {
+        add_outbound!(add, "snapshots", move |coordinator, scope| {
             snapshots::run(coordinator, scope, interval)
         });
     }
+}
+
+/// Runs a loop unless the cluster is a drill. A drill ends when it adopts an object store.
+async fn run_after_drill<F>(
+    coordinator: Arc<Coordinator>,
+    scope: Arc<Scope>,
+    run: impl FnOnce(Arc<Coordinator>, Arc<Scope>) -> F,
+) where
+    F: Future<Output = ()>,
+{
+    let never = Notify::new();
+    while coordinator.state().is_drill() {
+        if !scope.next_round(&never, Duration::from_secs(1)).await {
+            return;
+        }
+    }
+    run(coordinator, scope).await;
 }
 
 /// Runs a loop while the metadata of a Milvus does not move. After a move it begins anew, and looks at everything.

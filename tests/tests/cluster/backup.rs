@@ -7,6 +7,8 @@ use quorate_binlog::owner::MARKER;
 use quorate_tests::cluster::{Cluster, Options, run, until};
 use serde_json::Value;
 
+use crate::milvus_mode::{Milvus, ROOT_PATH, has_nodes, serving};
+
 /// Tables that a restored cluster starts anew: its windows of ids and timestamps, the data nodes, the owners of
 /// channels, the pause of garbage collection, and the revision behind etcd's API. What happened there is told, too.
 const RENEWED: [&str; 8] = [
@@ -507,4 +509,36 @@ async fn a_snapshot_is_current_or_comes_with_a_warning() {
     .await;
     let current: Value = serde_json::from_slice(&current.stdout).unwrap();
     assert!(current["index"].as_u64() >= Some(written), "{current}");
+}
+
+#[tokio::test]
+async fn a_drill_ignores_the_milvus_nodes_and_the_snapshot_target_of_its_settings() {
+    let old = serving(1).await;
+    let nodes = Milvus::at(&old, 0).start_nodes(5).await;
+    has_nodes(&old, &[&nodes]).await;
+    let file = text(&old.folder().join("one"));
+    old.json(&["snapshot", "save", &file]).await;
+    let restore = async |more: &[&str]| {
+        let target = tempfile::tempdir().unwrap();
+        let options = Options {
+            object_store: Some(text(&old.object_store())),
+            ..Options::new(1, 0)
+        };
+        let options = options
+            .set("quorate.milvus.rootPath", ROOT_PATH)
+            .set("quorate.snapshot.schedule", "300ms")
+            .set("quorate.snapshot.target", text(target.path()));
+        (restored_as(options, 1, &file, more).await, target)
+    };
+    let (drill, untouched) = restore(&["--drill"]).await;
+    // A real restore does both, although it starts later.
+    let (real, target) = restore(&[]).await;
+    has_nodes(&real, &[&nodes]).await;
+    until("it saves a snapshot", async || {
+        std::fs::read_dir(target.path()).unwrap().next()
+    })
+    .await
+    .unwrap();
+    assert!(drill.list_nodes().await.is_empty());
+    assert_eq!(files(untouched.path()), []);
 }

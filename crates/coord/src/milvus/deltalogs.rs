@@ -57,6 +57,11 @@ impl Coordinator {
         }
         let failed =
             |error: String| CoordError::Internal(format!("a deltalog was not copied: {error}"));
+        if self.state().is_drill() {
+            return Err(failed(
+                "this cluster was restored as a drill, and writes no objects".into(),
+            ));
+        }
         let objects = self.objects();
         let objects = objects.ok_or_else(|| failed("quorate.objectStore.url is not set".into()))?;
         let copies = stream::iter(files).map(|Misplaced { from, to }| {

@@ -82,6 +82,11 @@ impl Coordinator {
 
     /// Where the RootCoord of the Milvus runs.
     async fn root_coord_address(&self) -> std::result::Result<String, String> {
+        if self.state().is_drill() {
+            return Err(
+                "this cluster was restored as a drill, and does not contact Milvus".to_owned(),
+            );
+        }
         let keys = MilvusKeys::new(self.settings().mode.root_path());
         let request = RangeRequest {
             key: keys.session("rootcoord").into(),

@@ -24,6 +24,8 @@ pub enum Alarm {
     StoreForeign,
     /// The cluster's files are not in the object store that this replica was given.
     StoreElsewhere,
+    /// Files of live segments are missing from the object store, or truncated.
+    FilesMissing,
     /// Too few data nodes take work.
     FewDataNodes,
     /// Data nodes are much slower than others, or than before.
@@ -52,7 +54,7 @@ pub enum Alarm {
 
 impl Alarm {
     /// All alarms.
-    pub const ALL: [Self; 19] = [
+    pub const ALL: [Self; 20] = [
         Self::DiskLow,
         Self::DiskSlow,
         Self::ReadOnly,
@@ -60,6 +62,7 @@ impl Alarm {
         Self::StoreUnclaimed,
         Self::StoreForeign,
         Self::StoreElsewhere,
+        Self::FilesMissing,
         Self::FewDataNodes,
         Self::SlowDataNodes,
         Self::SlowObjectStore,
@@ -81,6 +84,7 @@ impl Alarm {
             Self::ReadOnly
                 | Self::StoreUnclaimed
                 | Self::StoreForeign
+                | Self::FilesMissing
                 | Self::FewDataNodes
                 | Self::SlowDataNodes
                 | Self::SlowObjectStore
@@ -113,6 +117,7 @@ impl Alarm {
             Self::ChannelStuck => "channel-stuck",
             Self::NoTimeTicks => "no-time-ticks",
             Self::IndexStuck => "index-stuck",
+            Self::FilesMissing => "files-missing",
             Self::Task => "task",
         }
     }

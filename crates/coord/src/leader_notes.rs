@@ -6,8 +6,9 @@ use std::sync::{Arc, OnceLock};
 
 use quorate_leadership::own_state::{is_caught_up, staleness};
 use quorate_meta::plan::channel_balance::StayReason;
-use quorate_meta::{DataNodeId, State, Ts};
+use quorate_meta::{DataNodeId, SegmentId, State, Ts};
 
+use crate::alarm::Alarm;
 use crate::coordinator::Coordinator;
 use crate::error::{CoordError, Result};
 use crate::leader::{NodeLease, NodeOrder, Scope};
@@ -74,6 +75,23 @@ impl LeaderNotes {
             return Ok("there is no data node, or all of them are drained".into());
         }
         Ok(scope.map_or_else(String::new, |scope| scope.orders.describe(order)))
+    }
+
+    /// What is wrong with a segment's files; empty if nothing is known.
+    ///
+    /// # Errors
+    /// `NotLeader`: another replica must answer.
+    pub(crate) fn file_problem(&self, state: &State, segment: SegmentId) -> Result<String> {
+        let mut alarms = state.noted_replicas().iter().flat_map(|note| &note.alarms);
+        // Without the alarm there is nothing that only the leader could add.
+        if matches!(self, Self::Elsewhere)
+            && alarms.all(|alarm| alarm.name != Alarm::FilesMissing.name())
+        {
+            return Ok(String::new());
+        }
+        Ok(self
+            .scope()?
+            .map_or_else(String::new, |scope| scope.object_findings.problem(segment)))
     }
 
     /// Leases of data nodes, and why some nodes cannot be called.

@@ -14,6 +14,7 @@ mod leader_notes;
 mod loops;
 pub mod metrics;
 pub mod milvus;
+mod object_check;
 pub mod outbound;
 mod reported_logs;
 pub mod service;

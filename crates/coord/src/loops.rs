@@ -9,6 +9,7 @@ pub(crate) mod gc;
 pub(crate) mod jobs;
 mod node_reachability;
 mod nodes;
+mod object_check;
 mod segments;
 pub(crate) use channels::next_owner;
 pub(crate) use segments::{SWEEP as SEGMENTS_SWEEP, reason_to_seal, seal_of};
@@ -63,6 +64,7 @@ pub(crate) fn add_all(coordinator: &Arc<Coordinator>, scope: &Arc<Scope>, loops:
     add_settled!("gc", gc::run);
     add!("store-owner", gc::settle_owner);
     add_settled!("gc-orphans", gc::scan);
+    add!("object-check", object_check::run);
     add_settled!("compaction", jobs::compaction::run);
     add_settled!("index", jobs::index::run);
     add_settled!("analysis", jobs::analyze::run);

@@ -36,9 +36,11 @@ pub(crate) mod lab;
 pub(crate) mod member;
 pub(crate) mod migrate;
 pub(crate) mod nodes;
+mod objects;
 mod pages;
 pub(crate) mod partitions;
 mod progress;
+mod question;
 mod reasons;
 mod running_out;
 #[cfg(feature = "reference")]

@@ -22,6 +22,7 @@ use std::path::PathBuf;
 use quorate_coord::milvus::MilvusConfig;
 use quorate_coord::settings::{LeaderPolicy, Settings, SnapshotConfig};
 use quorate_etcd_server::EtcdSettings;
+use quorate_meta::text::format_duration;
 use quorate_objects::ObjectStoreConfig;
 use quorate_replica::RaftConfig;
 use quorate_rpc::TlsFiles;
@@ -233,7 +234,25 @@ impl Config {
                      replica alone; set the address that others reach this replica at"
                 )
             })
+            .chain(self.retention_doubt())
             .collect()
+    }
+
+    /// Scheduled snapshots that outlive the files which they name.
+    fn retention_doubt(&self) -> Option<String> {
+        let older = u32::try_from(self.snapshot.keep.saturating_sub(1)).unwrap_or(u32::MAX);
+        let kept_ms = u64::try_from(self.snapshot.schedule?.saturating_mul(older).as_millis())
+            .unwrap_or(u64::MAX);
+        let tolerance_ms = self.policy.plan.gc.drop_tolerance_ms;
+        let collects = self.policy.gc.enabled && !self.object_store.url.is_empty();
+        (collects && kept_ms > tolerance_ms).then(|| {
+            format!(
+                "snapshots are kept for {}, but the files of dropped and compacted segments for {}, so older snapshots \
+                 restore metadata only; raise dataCoord.gc.dropTolerance, or lower quorate.snapshot.keep",
+                format_duration(kept_ms),
+                format_duration(tolerance_ms)
+            )
+        })
     }
 
     /// The address that clients get.

@@ -149,6 +149,7 @@ impl Store {
         found
             .map(|(path, stored)| ListedObject {
                 path: path.clone(),
+                bytes: BYTES,
                 modified_ms: EPOCH_MS + u64::try_from(stored.written.as_millis()).unwrap_or(0),
             })
             .collect()
@@ -162,6 +163,9 @@ pub(super) struct SimObjects {
     pub(super) own: MemberId,
     pub(super) life: CancellationToken,
 }
+
+/// The size of every object. They have no bytes here, and none is truncated.
+const BYTES: u64 = 1 << 32;
 
 /// The timeout of garbage collection's requests.
 const TIMEOUT: Duration = Duration::from_secs(2);
@@ -217,6 +221,10 @@ impl Objects for SimObjects {
             .objects
             .get(path)
             .map(|stored| EPOCH_MS + u64::try_from(stored.written.as_millis()).unwrap_or(0)))
+    }
+
+    async fn size(&self, path: &str) -> Result<Option<u64>, ObjectsError> {
+        Ok(self.modified_ms(path).await?.map(|_| BYTES))
     }
 
     async fn delete(&self, path: &str) -> Result<bool, ObjectsError> {

@@ -40,7 +40,7 @@ fn refused(output: &Output, says: &[&str]) {
 }
 
 /// A cluster with flushed segments, which no compaction changes.
-async fn filled(replicas: usize) -> Cluster {
+pub(crate) async fn filled(replicas: usize) -> Cluster {
     let options = Options::new(replicas, 1).set("dataCoord.enableCompaction", false);
     let cluster = Cluster::start(options).await;
     let ingested = cluster
@@ -95,7 +95,12 @@ pub(crate) async fn restored(replicas: usize, file: &str) -> Cluster {
 }
 
 /// The same with settings, and with more arguments of `restore`.
-async fn restored_as(options: Options, replicas: usize, file: &str, more: &[&str]) -> Cluster {
+pub(crate) async fn restored_as(
+    options: Options,
+    replicas: usize,
+    file: &str,
+    more: &[&str],
+) -> Cluster {
     let mut cluster = Cluster::prepare(options.set("dataCoord.enableCompaction", false));
     let mut ids = Vec::new();
     for index in 0..replicas {
@@ -388,6 +393,10 @@ async fn the_leader_saves_on_schedule_and_deletes_only_its_own() {
     let piece = format!("quorate-{id_text}-000000000000001-00000000000000000001.snapshot#1");
     let piece = folder.path().join(piece);
     std::fs::write(&piece, "x").unwrap();
+    let listed = cluster.json(&["snapshot", "list", &place]).await;
+    for file in listed.as_array().unwrap() {
+        assert_eq!(file["metadata_only"], file["created_ms"] == 1, "{file}");
+    }
     cluster.put("k", "1").await;
     let leader = cluster.leader().await;
     let written = cluster.status(leader).await.unwrap().applied_index;

@@ -41,6 +41,7 @@ mod milvus_move;
 mod milvus_names;
 mod milvus_owned;
 mod milvus_releases;
+mod missing_files;
 mod moves;
 mod odd_inputs;
 mod odd_requests;

@@ -312,6 +312,11 @@ async fn old_files_of_an_aborted_compaction_are_orphans() {
     let output = key_of("insert_log", OUTPUT);
     let old = write(format!("{output}/100/{DELTALOG}"), 48);
     let young = write(format!("{output}/101/{DELTALOG}"), 1);
+    let live = write(
+        format!("{}/100/{}", key_of("insert_log", SEGMENT), SEGMENT + 1),
+        0,
+    );
+    std::fs::write(live, "rows").unwrap();
     let of_another_milvus = write(
         format!("insert_log/{OUTPUT}/{OUTPUT}/{OUTPUT}/100/{DELTALOG}"),
         48,

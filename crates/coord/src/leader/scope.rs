@@ -26,6 +26,7 @@ use super::ticked_channels::TickedChannels;
 use crate::loops::gc::StoreOwnership;
 use crate::metrics::Flushes;
 use crate::milvus::{IndexSlots, RootClock};
+use crate::object_check::ObjectFindings;
 use crate::service::NodeInfos;
 use crate::settings::LeaderPolicy;
 use crate::shared_answer::SharedAnswer;
@@ -103,6 +104,8 @@ pub struct Scope {
     pub moves_milvus: watch::Sender<bool>,
     /// How many builds each of Milvus's index nodes runs at a time.
     pub(crate) index_slots: IndexSlots,
+    /// Missing and truncated files.
+    pub(crate) object_findings: ObjectFindings,
     /// Wakes the sweep that copies deltalogs to the segments of Milvus.
     pub(crate) uncopied_deltalogs: tokio::sync::Notify,
     node_lease: Duration,
@@ -145,6 +148,7 @@ impl Scope {
             milvus_step: tokio::sync::Mutex::default(),
             moves_milvus: watch::Sender::new(moves_milvus),
             index_slots: IndexSlots::default(),
+            object_findings: ObjectFindings::default(),
             uncopied_deltalogs: tokio::sync::Notify::new(),
             node_lease: policy.node_lease,
             epoch,

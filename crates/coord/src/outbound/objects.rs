@@ -42,6 +42,8 @@ pub struct ListedObject {
     pub path: String,
     /// When it was last written, in milliseconds since the Unix epoch, by the store's clock.
     pub modified_ms: u64,
+    /// Its size.
+    pub bytes: u64,
 }
 
 /// The objects of a listing.
@@ -60,13 +62,19 @@ pub trait Objects: Send + Sync + 'static {
     /// The store failed, or did not answer in time.
     async fn modified_ms(&self, path: &str) -> Result<Option<u64>, ObjectsError>;
 
+    /// The size of an object in bytes; none if it does not exist.
+    ///
+    /// # Errors
+    /// The store failed, or did not answer in time.
+    async fn size(&self, path: &str) -> Result<Option<u64>, ObjectsError>;
+
     /// Deletes an object. Returns whether it existed; S3 does not say so, and there it is always true.
     ///
     /// # Errors
     /// The store failed, or did not answer in time.
     async fn delete(&self, path: &str) -> Result<bool, ObjectsError>;
 
-    /// Copies an object, over one that may be there. Only a Milvus that gets its metadata back needs this.
+    /// Copies an object, over one that may be there. Only the Milvus mode needs this.
     ///
     /// # Errors
     /// As for `delete`; or there is no such object, or the store cannot copy.
@@ -232,6 +240,7 @@ impl Objects for StoredObjects {
                         Ok(ListedObject {
                             path: below.unwrap_or(meta.location).to_string(),
                             modified_ms,
+                            bytes: meta.size,
                         })
                     }
                 };
@@ -258,6 +267,19 @@ impl Objects for StoredObjects {
                     Err(error) => Err(causes(error)),
                     Ok(meta) => Ok(Some(to_ms(&meta))),
                 },
+            }
+        };
+        self.in_time("look at", path, looking).await
+    }
+
+    async fn size(&self, path: &str) -> Result<Option<u64>, ObjectsError> {
+        let looking = async {
+            let Place::Object(location) = self.place(path)? else {
+                return Ok(None);
+            };
+            match self.store.head(&location).await {
+                Err(object_store::Error::NotFound { .. }) => Ok(None),
+                head => head.map(|meta| Some(meta.size)).map_err(causes),
             }
         };
         self.in_time("look at", path, looking).await
@@ -383,13 +405,17 @@ fn walk_one(
             pile.push(path);
             continue;
         }
-        let modified = match entry.metadata().and_then(|meta| meta.modified()) {
+        let meta = match entry.metadata() {
             // Deleted or renamed since the folder was read.
             Err(error) if error.kind() == ErrorKind::NotFound => continue,
-            modified => modified?,
+            meta => meta?,
         };
-        let modified_ms = since_epoch(modified);
-        if !tell(ListedObject { path, modified_ms }) {
+        let modified_ms = since_epoch(meta.modified()?);
+        if !tell(ListedObject {
+            path,
+            modified_ms,
+            bytes: meta.len(),
+        }) {
             return Ok(false);
         }
     }

@@ -166,6 +166,9 @@ impl Coordinator {
                     None => "nobody announced its channel".into(),
                 };
             }
+            if listed.fail_reason.is_empty() && state.healthy_segment(id).is_some() {
+                listed.fail_reason = notes.file_problem(&state, id)?;
+            }
             if !room.fits(&listed) {
                 response.more = true;
                 break;

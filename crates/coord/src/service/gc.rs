@@ -48,7 +48,7 @@ impl Coordinator {
             },
             ..Default::default()
         };
-        if request.orphans && response.paused.is_empty() {
+        if request.orphans && self.objects().is_some() {
             let scan: OrphanScan =
                 tokio::time::timeout(ROUND_MAX, gc::look_for_orphans(self, &scope))
                     .await
@@ -61,6 +61,7 @@ impl Coordinator {
             response.young_orphans = scan.young;
             response.unreadable_names = scan.unreadable;
             response.foreign_objects = scan.foreign;
+            response.unknown = scan.unknown.into_values().collect();
             response.orphans_kept = orphans_kept(&scope);
         }
         Ok(response)
@@ -263,10 +264,10 @@ impl Coordinator {
 
 /// Why orphans are kept; empty if they are not.
 fn orphans_kept(scope: &Scope) -> String {
-    let owner = scope.owner.lock();
-    owner
-        .as_ref()
-        .map(StoreOwnership::reason)
+    let of_owner = scope.owner.lock().as_ref().map(StoreOwnership::reason);
+    let of_owner = of_owner.filter(|reason| !reason.is_empty());
+    of_owner
+        .or_else(|| scope.object_findings.alarm())
         .unwrap_or_default()
 }
 

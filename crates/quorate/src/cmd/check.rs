@@ -18,6 +18,9 @@ pub(crate) struct Args {
     /// Also have each replica read every row from its disk, and compare their hashes
     #[arg(long)]
     full: bool,
+    /// Compare the metadata with the object store instead: find missing and truncated files
+    #[arg(long, conflicts_with_all = ["full", "hash_timeout"])]
+    objects: bool,
     /// Seconds that a replica may take to hash its data
     #[arg(long, default_value_t = 60, value_name = "SECONDS",
           value_parser = clap::value_parser!(u64).range(1..=3600))]
@@ -48,6 +51,9 @@ struct Check {
 }
 
 pub(crate) async fn run(context: &Context, args: Args) -> Result<CommandAnswer, CliError> {
+    if args.objects {
+        return super::objects::check(context).await;
+    }
     let client = context.client()?;
     let mark = client
         .call(Retry::Idempotent, |leader| async move {
@@ -206,6 +212,7 @@ mod tests {
 
     fn args(full: bool) -> Args {
         Args {
+            objects: false,
             full,
             hash_timeout: 10,
         }

@@ -1,11 +1,10 @@
 //! What drops take away, and what can be restored: for the commands of collections, partitions and indexes.
 
-use std::io::IsTerminal;
-
 use quorate_rpc::proto::quorate::collection::{Dropped, ListDroppedRequest, PreviewDropRequest};
 use quorate_rpc::{Client, Retry};
 use serde::Serialize;
 
+use super::question::{ask, is_interactive};
 use super::{collections_client, name_or_id};
 use crate::answer::{CommandAnswer, TableColumn, bytes, format_table, format_timestamp};
 use crate::error::CliError;
@@ -47,7 +46,7 @@ pub(super) async fn confirm(
     request: PreviewDropRequest,
     yes: bool,
 ) -> Result<(), CliError> {
-    if yes || !(std::io::stdin().is_terminal() && std::io::stdout().is_terminal()) {
+    if yes || !is_interactive() {
         return Ok(());
     }
     let reply = client
@@ -66,21 +65,7 @@ pub(super) async fn confirm(
             return Err(CliError::from(error).hint("--yes drops without a question"));
         }
     };
-    quorate_runtime::stderr::tell!("{}", question(&dropped));
-    let answer = tokio::task::spawn_blocking(|| {
-        let mut answer = String::new();
-        std::io::stdin().read_line(&mut answer).map(|_| answer)
-    });
-    match answer.await.map_err(CliError::failed)? {
-        Ok(answer) if agrees(&answer) => Ok(()),
-        _ => Err(CliError::failed(anyhow::anyhow!("nothing was dropped"))),
-    }
-}
-
-/// Whether an answer means yes. Everything else means no.
-fn agrees(answer: &str) -> bool {
-    let answer = answer.trim().to_lowercase();
-    matches!(&*answer, "y" | "yes")
+    ask(&question(&dropped), "nothing was dropped").await
 }
 
 fn question(dropped: &Dropped) -> String {
@@ -186,6 +171,7 @@ fn view_of(dropped: Dropped) -> DroppedView {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::cmd::question::agrees;
 
     #[test]
     fn the_question_says_what_goes_and_until_when_it_can_come_back() {

@@ -5,12 +5,15 @@ use std::time::Duration;
 use quorate_rpc::Retry;
 use quorate_rpc::proto::quorate::admin::{
     AdoptStoreRequest, PauseGcRequest, PlanGcRequest, PlanGcResponse, ResumeGcRequest,
-    RunGcRequest, RunGcResponse, StatusRequest,
+    RunGcRequest, RunGcResponse, StatusRequest, UnknownObjects,
 };
 use serde::Serialize;
 
+use super::question::{ask, is_interactive};
 use super::{admin, collection_id, within};
-use crate::answer::{CommandAnswer, TableColumn, format_pairs, format_table, format_timestamp};
+use crate::answer::{
+    CommandAnswer, TableColumn, bytes, format_pairs, format_table, format_timestamp,
+};
 use crate::context::Context;
 use crate::error::CliError;
 
@@ -51,6 +54,9 @@ pub(crate) enum Command {
         /// Even if that cluster used the store within the last half hour, or this one was restored with --drill
         #[arg(long, requires = "from")]
         force: bool,
+        /// Do not ask
+        #[arg(long, short)]
+        yes: bool,
     },
     /// End pauses. A restored cluster, which deletes nothing either, needs `gc adopt` instead
     Resume {
@@ -68,6 +74,8 @@ struct PlanView {
     segments: Vec<SegmentView>,
     orphans: Vec<String>,
     young_orphans: u64,
+    /// Orphans of any age.
+    unknown: UnknownView,
     unreadable_names: u64,
     /// Objects that belong to somebody else.
     foreign_objects: u64,
@@ -110,7 +118,7 @@ pub(crate) async fn run(context: &Context, command: Command) -> Result<CommandAn
             CommandAnswer::new(&view, text)
         }
         Command::Plan { orphans } => {
-            let view = plan(context, orphans).await?;
+            let view = PlanView::of(plan(context, orphans).await?);
             let text = view.text();
             CommandAnswer::new(&view, text)
         }
@@ -119,7 +127,9 @@ pub(crate) async fn run(context: &Context, command: Command) -> Result<CommandAn
             collection,
             ticket,
         } => pause(context, seconds, collection.as_deref(), ticket).await,
-        Command::Adopt { from, force } => adopt(context, from.unwrap_or_default(), force).await,
+        Command::Adopt { from, force, yes } => {
+            adopt(context, from.unwrap_or_default(), force, yes).await
+        }
         Command::Resume { ticket, collection } => {
             resume(context, ticket, collection.as_deref()).await
         }
@@ -151,7 +161,7 @@ async fn round(context: &Context, orphans: bool) -> Result<RunGcResponse, CliErr
 }
 
 /// What garbage collection would do now.
-async fn plan(context: &Context, orphans: bool) -> Result<PlanView, CliError> {
+async fn plan(context: &Context, orphans: bool) -> Result<PlanGcResponse, CliError> {
     somebody_answers(context).await?;
     let context = &context.with_min_timeout(ROUND_TIMEOUT);
     let client = context.patient_client()?;
@@ -159,7 +169,38 @@ async fn plan(context: &Context, orphans: bool) -> Result<PlanView, CliError> {
         let request = within(PlanGcRequest { orphans }, context.timeout());
         admin(leader).plan_gc(request).await
     });
-    Ok(PlanView::of(call.await?))
+    Ok(call.await?)
+}
+
+/// The objects that are orphans, or would be if the cluster owned the store. This lists the whole store.
+pub(super) async fn unknown_objects(context: &Context) -> Result<Vec<UnknownObjects>, CliError> {
+    Ok(plan(context, true).await?.unknown)
+}
+
+#[derive(Debug, Default, Serialize)]
+struct UnknownView {
+    objects: u64,
+    bytes: u64,
+    segments: u64,
+}
+
+impl UnknownView {
+    fn of(unknown: &[UnknownObjects]) -> Self {
+        Self {
+            objects: unknown.iter().map(|it| it.objects).sum(),
+            bytes: unknown.iter().map(|it| it.bytes).sum(),
+            segments: unknown.iter().map(|it| it.segments).sum(),
+        }
+    }
+
+    fn text(&self) -> String {
+        format!(
+            "{} objects ({}) of {} segments",
+            self.objects,
+            bytes(self.bytes),
+            self.segments
+        )
+    }
 }
 
 async fn pause(
@@ -200,7 +241,28 @@ async fn adopt(
     context: &Context,
     from_cluster_id: String,
     force: bool,
+    yes: bool,
 ) -> Result<CommandAnswer, CliError> {
+    somebody_answers(context).await?;
+    let unknown = unknown_objects(context)
+        .await
+        .map(|unknown| UnknownView::of(&unknown));
+    let deletable = match &unknown {
+        Ok(unknown) if unknown.objects == 0 => None,
+        Ok(unknown) => Some(format!("the metadata does not know {}", unknown.text())),
+        Err(error) => Some(format!(
+            "the objects that the metadata does not know could not be counted ({error})"
+        )),
+    };
+    let deletable =
+        deletable.map(|what| format!("{what}; garbage collection will delete them as orphans"));
+    if let Some(deletable) = deletable.as_ref().filter(|_| !yes && is_interactive()) {
+        ask(
+            &format!("{deletable}. Adopt the object store? [y/N]"),
+            "nothing was adopted",
+        )
+        .await?;
+    }
     let client = context.client()?;
     let request = AdoptStoreRequest {
         from_cluster_id,
@@ -212,8 +274,14 @@ async fn adopt(
             async move { admin(leader).adopt_store(request).await }
         })
         .await?;
-    let text = "the object store belongs to this cluster";
-    CommandAnswer::new(&serde_json::json!({ "adopted": true }), text)
+    let mut text = "the object store belongs to this cluster".to_owned();
+    text.extend(
+        deletable.map(|deletable| format!("\n{deletable}, unless you run `quorate gc pause`")),
+    );
+    CommandAnswer::new(
+        &serde_json::json!({ "adopted": true, "deletable": unknown.ok() }),
+        text,
+    )
 }
 
 async fn resume(
@@ -247,6 +315,7 @@ impl PlanView {
                     dropped_at: segment.dropped_at,
                 })
                 .collect(),
+            unknown: UnknownView::of(&reply.unknown),
             orphans: reply.orphans,
             young_orphans: reply.young_orphans,
             unreadable_names: reply.unreadable_names,
@@ -288,6 +357,9 @@ impl PlanView {
             ),
             ("somebody else's", self.foreign_objects.to_string()),
         ]));
+        if self.unknown.objects > 0 {
+            text.push_str(&format!("\n\nOrphans of any age: {}", self.unknown.text()));
+        }
         if !self.orphans_kept.is_empty() {
             text.push_str(&format!("\n\n{}", self.orphans_kept));
         }

@@ -141,7 +141,18 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<CommandAnswer, 
     let result = quorate_ingest::ingest(&client, options, sender, cancel).await;
     // The bar ends with its sender; it never fails.
     let _ = bar.await;
-    let mut view = view_of(result.map_err(error_of)?);
+    let report = result.map_err(error_of)?;
+    let collection_id = report.collection_id;
+    let mut view = view_of(report);
+    // The metadata says which rows are stored, and may name files that are gone.
+    if view.rows_already_stored > 0
+        && let Some((id, problem)) = super::segments::first_damaged(&client, collection_id).await?
+    {
+        let error =
+            anyhow::anyhow!("rows that count as stored may be lost; segment {id}: {problem}");
+        let hint = "`quorate check --objects` lists such segments; repair or abandon them, and ingest again";
+        return Err(CliError::failed(error).hint(hint));
+    }
     if let Some(options) = to_delete {
         let report = quorate_ingest::delete(&client, options)
             .await

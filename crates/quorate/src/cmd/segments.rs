@@ -37,6 +37,14 @@ pub(crate) enum Command {
         /// Id of the segment
         segment: i64,
     },
+    /// Give up a segment whose binlogs are missing, so that its rows can be loaded again
+    Abandon {
+        /// Id of the segment
+        segment: i64,
+        /// Do not ask
+        #[arg(long, short)]
+        yes: bool,
+    },
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
@@ -119,6 +127,37 @@ pub(crate) async fn run(context: &Context, command: Command) -> Result<CommandAn
             list(&client, request, limit.unwrap_or(usize::MAX)).await
         }
         Command::Show { segment } => show(&client, segment).await,
+        Command::Abandon { segment, yes } => super::objects::abandon(context, segment, yes).await,
+    }
+}
+
+/// A flushed segment of a collection whose files the leader knows to be damaged, and the problem.
+#[cfg(feature = "reference")]
+pub(super) async fn first_damaged(
+    client: &Client,
+    collection_id: i64,
+) -> Result<Option<(i64, String)>, CliError> {
+    let mut request = ListSegmentsRequest {
+        collection_id,
+        states: vec![SegmentState::Flushed.into()],
+        limit: PAGE,
+        ..Default::default()
+    };
+    loop {
+        let call = client.call(Retry::Idempotent, |leader| {
+            let request = request.clone();
+            async move { admin(leader).list_segments(request).await }
+        });
+        let page = call.await?;
+        for segment in page.segments {
+            request.after_id = segment.info.map_or(0, |info| info.id);
+            if !segment.fail_reason.is_empty() {
+                return Ok(Some((request.after_id, segment.fail_reason)));
+            }
+        }
+        if !page.more {
+            return Ok(None);
+        }
     }
 }
 

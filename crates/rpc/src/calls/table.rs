@@ -340,6 +340,7 @@ pub(super) static CALLS: &[Call] = &[
     reads("/quorate.admin.v1.Admin/PlanGc", READER)
         .within(GC_TIMEOUT)
         .get("/api/v1/gc", "What garbage collection would do"),
+    reads("/quorate.admin.v1.Admin/CheckObjects", READER).within(GC_TIMEOUT),
     changes("/quorate.admin.v1.Admin/RunGc", OPERATOR, ALLOWED)
         .within(GC_TIMEOUT)
         .post("/api/v1/gc", "Collect garbage now"),

@@ -636,3 +636,15 @@ fn the_documentation_has_the_defaults_with_milvus() {
     )];
     assert_documented("../../docs/milvus-settings.md", &tables);
 }
+
+#[test]
+fn snapshots_that_outlive_their_files_get_a_warning() {
+    let doubts = |keep: u32| {
+        let text = format!(
+            "quorate: {{objectStore: {{url: /files}}, snapshot: {{schedule: 6h, target: /backup, keep: {keep}}}}}"
+        );
+        read_text(&text).0.doubts()
+    };
+    assert!(doubts(28)[0].contains("dataCoord.gc.dropTolerance"));
+    assert_eq!(doubts(4), [""; 0]);
+}

@@ -224,6 +224,13 @@ impl Admin for Services {
         ours!(self, request, plan_gc)
     }
 
+    async fn check_objects(
+        &self,
+        request: Request<admin::CheckObjectsRequest>,
+    ) -> Answer<admin::CheckObjectsResponse> {
+        ours!(self, request, check_objects)
+    }
+
     async fn run_gc(&self, request: Request<admin::RunGcRequest>) -> Answer<admin::RunGcResponse> {
         self.audited(done, request, |request| async {
             ours!(self, request, run_gc)

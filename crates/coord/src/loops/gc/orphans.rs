@@ -13,18 +13,21 @@ use quorate_meta::plan::gc::{ObjectRef, ObjectStatus, object_status};
 use quorate_meta::{CollectionId, SegmentId, State, Ts};
 use quorate_objects::path::FOLDERS;
 use quorate_planted::planted;
+use quorate_rpc::proto::quorate::admin::UnknownObjects;
 
 use super::object_name::ObjectName;
-use super::{Gc, GcTotals, SLICE, StoreOwnership, ms, store_failed};
+use super::{Gc, GcTotals, SLICE, StoreOwnership, may_collect, ms, store_failed};
 use crate::error::Result;
 
 /// Objects checked after one read barrier.
 const PAGE: usize = 1000;
 /// Most orphans that an answer names.
 const NAMED_MAX: usize = 10_000;
+/// Most segments that a scan counts.
+const SEGMENTS_MAX: usize = 100_000;
 
 /// What a scan of the whole object store found.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct OrphanScan {
     /// Unknown objects that are older than the tolerance; the first ten thousand.
     pub orphans: Vec<String>,
@@ -34,9 +37,33 @@ pub(crate) struct OrphanScan {
     pub unreadable: u64,
     /// Objects with ids that this cluster never gave out: they belong to another one.
     pub foreign: u64,
+    /// Orphans of any age, by collection; 0: their paths name none.
+    pub unknown: BTreeMap<i64, UnknownObjects>,
+    /// The segments that are counted there.
+    segments: BTreeSet<SegmentId>,
 }
 
 impl OrphanScan {
+    fn count(&mut self, candidate: &Candidate) {
+        let (collection_id, segment) = match candidate.name {
+            ObjectName::Known {
+                collection: Some(collection),
+                segment,
+                ..
+            } => (collection, Some(segment)),
+            _ => (0, None),
+        };
+        let sums = self.unknown.entry(collection_id).or_insert(UnknownObjects {
+            collection_id,
+            ..Default::default()
+        });
+        sums.objects += 1;
+        sums.bytes += candidate.object.bytes;
+        let is_new = segment
+            .is_some_and(|id| self.segments.len() < SEGMENTS_MAX && self.segments.insert(id));
+        sums.segments += u64::from(is_new);
+    }
+
     /// Whether there is anything this cluster does not know.
     fn found_any(&self) -> bool {
         self.young + self.unreadable + self.foreign > 0 || !self.orphans.is_empty()
@@ -76,10 +103,15 @@ pub(super) async fn collect(gc: &Gc<'_>, done: &mut GcTotals) -> Result<()> {
     Ok(())
 }
 
-/// Scans for orphans, including those that are too young, and deletes none.
+/// Scans for orphans, including those that are too young, and deletes none. While garbage collection is stopped, it
+/// finds what would be an orphan otherwise.
 pub(super) async fn scan_orphans(gc: &Gc<'_>) -> Result<OrphanScan> {
     let mut scan = OrphanScan::default();
-    let now_ms = gc.store_ms().await?;
+    let now_ms = match may_collect(gc.coordinator, gc.scope) {
+        Ok(()) => gc.store_ms().await?,
+        // Reading the store's time writes an object, and the store may be another cluster's.
+        Err(_) => gc.scope.clock.stamp().ms(),
+    };
     for folder in FOLDERS {
         each_page(gc, (folder, now_ms), &mut scan, &mut Purpose::Show).await?;
     }
@@ -133,12 +165,18 @@ async fn each_page(
             }
         }
         let unknown = judge(gc, page, scan, purpose).await?;
+        if matches!(purpose, Purpose::Show) {
+            unknown.iter().for_each(|candidate| scan.count(candidate));
+        }
         let (old, young): (Vec<Candidate>, Vec<Candidate>) =
             unknown.into_iter().partition(|object| object.is_old);
         scan.young += young.len() as u64;
         match purpose {
             Purpose::Delete(done) => {
                 for slice in old.chunks(SLICE) {
+                    if lacks_files(gc).await? {
+                        return Ok(());
+                    }
                     let paths = unchanged(gc, slice).await?;
                     gc.delete(&paths, &mut done.orphans).await?;
                 }
@@ -159,6 +197,17 @@ async fn each_page(
             return Ok(());
         }
     }
+}
+
+/// Whether files of live segments are missing. Orphans may then be the only copy of their rows.
+async fn lacks_files(gc: &Gc<'_>) -> Result<bool> {
+    let findings = &gc.scope.object_findings;
+    if !findings.is_complete() && findings.alarm().is_none() {
+        gc.coordinator
+            .check_all_objects(gc.scope, |_| std::future::ready(()))
+            .await?;
+    }
+    Ok(findings.alarm().is_some())
 }
 
 /// The objects that were not written again since they were listed. A writer that was delayed for longer than
@@ -196,12 +245,16 @@ async fn judge(
         return Ok(page);
     }
     let finds_any = matches!(purpose, Purpose::FindAny);
-    let now = match finds_any {
+    let is_preview =
+        matches!(purpose, Purpose::Show) && may_collect(gc.coordinator, gc.scope).is_err();
+    let ignores_pauses = finds_any || is_preview;
+    let now = match ignores_pauses {
         true => gc.lead().await?,
         false => gc.confirm().await?,
     };
     let is_own = matches!(*gc.scope.owner.lock(), Some(StoreOwnership::Own(_)));
-    let collects_milvus = is_own && !finds_any && gc.coordinator.settings().mode.is_milvus();
+    let collects_milvus =
+        (is_own || is_preview) && !finds_any && gc.coordinator.settings().mode.is_milvus();
     let mut unknown = Vec::new();
     let mut to_compare: BTreeMap<SegmentId, Vec<Candidate>> = BTreeMap::new();
     {
@@ -214,7 +267,7 @@ async fn judge(
                 },
                 ObjectName::Unreadable => {}
                 ObjectName::Known { .. }
-                    if !finds_any && is_paused(&state, &candidate.name, now) => {}
+                    if !ignores_pauses && is_paused(&state, &candidate.name, now) => {}
                 ObjectName::Known {
                     object, segment, ..
                 } => match object_status(&state, &object) {

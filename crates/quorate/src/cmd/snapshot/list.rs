@@ -1,5 +1,7 @@
 //! `quorate snapshot list`: the snapshot files in one place.
 
+use std::time::{Duration, UNIX_EPOCH};
+
 use quorate_coord::backup::{KeptSnapshot, SnapshotFolder};
 use quorate_objects::ObjectStoreConfig;
 use serde::Serialize;
@@ -12,6 +14,9 @@ use crate::error::CliError;
 pub(crate) struct Args {
     /// Where the files are: a folder, file:///folder or s3://bucket/prefix
     url: String,
+    /// The cluster's dataCoord.gc.dropTolerance. Older snapshots may name deleted files, and are listed as "metadata only"
+    #[arg(long, default_value = "24h", value_name = "TIME", value_parser = humantime::parse_duration)]
+    drop_tolerance: Duration,
 }
 
 #[derive(Debug, Serialize)]
@@ -22,12 +27,18 @@ struct KeptView {
     cluster_id: Option<String>,
     index: Option<u64>,
     created_ms: Option<u64>,
+    /// Garbage collection may have deleted files that it names.
+    metadata_only: bool,
 }
 
-impl From<KeptSnapshot> for KeptView {
-    fn from(kept: KeptSnapshot) -> Self {
+impl KeptView {
+    /// Files that were live at `kept_since_ms` or later still exist.
+    fn new(kept: KeptSnapshot, kept_since_ms: u128) -> Self {
         let of = kept.of;
         Self {
+            metadata_only: of
+                .as_ref()
+                .is_some_and(|of| u128::from(of.created_ms) < kept_since_ms),
             name: kept.name,
             bytes: kept.bytes,
             index: of.as_ref().map(|of| of.index),
@@ -46,12 +57,20 @@ pub(super) async fn run(args: Args) -> Result<CommandAnswer, CliError> {
         )));
     }
     let kept = SnapshotFolder::from_config(&config)?.list().await?;
-    let views: Vec<KeptView> = kept.into_iter().map(KeptView::from).collect();
+    let kept_since = UNIX_EPOCH
+        .elapsed()
+        .unwrap_or_default()
+        .saturating_sub(args.drop_tolerance);
+    let views = kept
+        .into_iter()
+        .map(|kept| KeptView::new(kept, kept_since.as_millis()));
+    let views: Vec<KeptView> = views.collect();
     let columns = [
         TableColumn::Text("name"),
         TableColumn::Text("taken"),
         TableColumn::Number("log index"),
         TableColumn::Number("size"),
+        TableColumn::Text("restores"),
     ];
     let rows = views.iter().map(|view| {
         vec![
@@ -62,6 +81,12 @@ pub(super) async fn run(args: Args) -> Result<CommandAnswer, CliError> {
                     .map_or_else(String::new, |index| index.to_string()),
             ),
             bytes(view.bytes),
+            match (view.created_ms, view.metadata_only) {
+                (None, _) => "-",
+                (_, true) => "metadata only",
+                (_, false) => "metadata and files",
+            }
+            .to_owned(),
         ]
     });
     let text = match views.is_empty() {

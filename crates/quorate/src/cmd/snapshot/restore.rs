@@ -5,10 +5,14 @@ use std::path::PathBuf;
 use quorate_coord::backup::{self, InitialMember};
 use serde::Serialize;
 
-use super::existing;
+use super::{at_ms, existing};
 use crate::answer::{CommandAnswer, format_pairs};
 use crate::cmd::progress::Progress;
 use crate::error::CliError;
+
+const ROLLED_BACK: &str = "Everything after the snapshot is rolled back:
+  - later rows, collections, keys and tokens are lost
+  - deleted rows and keys, dropped collections and revoked tokens come back";
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
@@ -67,6 +71,7 @@ struct Restored {
     /// The log index and the cluster of the snapshot.
     snapshot_index: u64,
     snapshot_cluster_id: String,
+    snapshot_created_ms: u64,
 }
 
 pub(super) async fn run(args: Args) -> Result<CommandAnswer, CliError> {
@@ -92,12 +97,14 @@ pub(super) async fn run(args: Args) -> Result<CommandAnswer, CliError> {
         members: args.initial_cluster.len(),
         drill,
         snapshot_index: manifest.applied.index().unwrap_or(0),
+        snapshot_created_ms: manifest.created_ms,
         snapshot_cluster_id: manifest.cluster_id,
     };
     let facts = format_pairs([
         ("cluster", view.cluster_id.clone()),
         ("node", format!("{} of {}", view.node_id, view.members)),
         ("folder", view.data_dir.clone()),
+        ("snapshot taken", at_ms(view.snapshot_created_ms)),
         ("log index", view.snapshot_index.to_string()),
     ]);
     let old = &view.snapshot_cluster_id;
@@ -111,8 +118,8 @@ pub(super) async fn run(args: Args) -> Result<CommandAnswer, CliError> {
         ),
     };
     let text = format!(
-        "{facts}\n\nStart `quorate server` with this folder once the other members have theirs; there \
-         is no `quorate init`.\n{objects}"
+        "{facts}\n\n{ROLLED_BACK}\n\nStart `quorate server` with this folder once the other members have theirs; there \
+         is no `quorate init`. Then run `quorate check --objects`.\n{objects}"
     );
     CommandAnswer::new(&view, text)
 }

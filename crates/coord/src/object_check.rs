@@ -1,0 +1,302 @@
+//! Compares the metadata with the object store: finds missing and truncated files of live segments
+//! (`docs/rules.md` §10.15).
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use futures::{StreamExt, TryStreamExt, stream};
+use parking_lot::Mutex;
+use quorate_meta::{RejectReason, SegmentId};
+use quorate_objects::LogPath;
+use quorate_rpc::proto::quorate::admin::{
+    CheckObjectsRequest, CheckObjectsResponse, CollectionBytes, DamagedSegment,
+};
+
+use crate::alarm::Alarm;
+use crate::coordinator::Coordinator;
+use crate::error::{CoordError, Result};
+use crate::leader::Scope;
+use crate::wire::path_of;
+
+/// A page ends after this many segments, or with the one that reaches this many files.
+const PAGE_SEGMENTS: usize = 256;
+const PAGE_FILES: usize = 2000;
+/// Requests to the object store at a time.
+const PARALLEL: usize = 32;
+/// Most damaged segments that a leader remembers.
+const DAMAGED_MAX: usize = 10_000;
+
+/// What this leader has found.
+#[derive(Debug, Default)]
+pub(crate) struct ObjectFindings {
+    damaged: Mutex<BTreeMap<SegmentId, DamagedSegment>>,
+    /// Every segment was checked, and `damaged` had room for all findings.
+    is_complete: AtomicBool,
+}
+
+impl ObjectFindings {
+    /// What is wrong with a segment's files; empty if nothing is known.
+    pub fn problem(&self, segment: SegmentId) -> String {
+        self.damaged
+            .lock()
+            .get(&segment)
+            .map(|it| it.problem.clone())
+            .unwrap_or_default()
+    }
+
+    /// The damaged segments.
+    pub fn segments(&self) -> Vec<SegmentId> {
+        self.damaged.lock().keys().copied().collect()
+    }
+
+    /// Whether every segment was checked in this epoch.
+    pub fn is_complete(&self) -> bool {
+        self.is_complete.load(Ordering::Relaxed)
+    }
+
+    /// The text of the alarm.
+    pub fn alarm(&self) -> Option<String> {
+        let damaged = self.damaged.lock();
+        let first = damaged.values().next()?;
+        Some(format!(
+            "files of {} segment(s) are missing or truncated, and no orphan is deleted; segment {}: {}. `quorate check \
+             --objects` lists them",
+            damaged.len(),
+            first.segment_id,
+            first.problem
+        ))
+    }
+
+    fn replace(&self, checked: &[SegmentId], found: &[DamagedSegment]) {
+        let mut damaged = self.damaged.lock();
+        for id in checked {
+            damaged.remove(id);
+        }
+        for segment in found {
+            match damaged.len() < DAMAGED_MAX {
+                true => drop(damaged.insert(SegmentId(segment.segment_id), segment.clone())),
+                false => self.is_complete.store(false, Ordering::Relaxed),
+            }
+        }
+    }
+}
+
+/// A file that the metadata names.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct ExpectedFile {
+    path: String,
+    /// With fewer bytes it is truncated.
+    bytes_min: u64,
+    /// The name of its index; `None`: it is a binlog.
+    index: Option<String>,
+}
+
+impl ExpectedFile {
+    fn problem(&self, size: Option<u64>) -> Option<String> {
+        match size {
+            None => Some(format!("{} is missing from the object store", self.path)),
+            Some(bytes) if bytes < self.bytes_min => {
+                Some(format!("{} is truncated to {bytes} bytes", self.path))
+            }
+            Some(_) => None,
+        }
+    }
+}
+
+impl Coordinator {
+    /// Checks the next page of segments.
+    ///
+    /// # Errors
+    /// There is no object store, it failed, or this replica does not lead.
+    pub async fn check_objects(
+        &self,
+        request: CheckObjectsRequest,
+    ) -> Result<CheckObjectsResponse> {
+        let scope = self.scope()?;
+        scope.confirm().await?;
+        let (ids, total) = {
+            let state = self.state();
+            let ids = state
+                .segments_after(SegmentId(request.after_segment_id))
+                .map(|it| it.id);
+            (
+                ids.take(PAGE_SEGMENTS).collect::<Vec<_>>(),
+                state.counts().segments as u64,
+            )
+        };
+        let mut page = self.check_segments(&scope, &ids).await?;
+        page.segments_total = total;
+        if page.segments == ids.len() as u64 && ids.len() < PAGE_SEGMENTS {
+            page.next = 0;
+        }
+        Ok(page)
+    }
+
+    /// Checks all segments. `pace` is awaited after each page, with its number of files.
+    pub(crate) async fn check_all_objects<F>(
+        &self,
+        scope: &Scope,
+        pace: impl Fn(u64) -> F,
+    ) -> Result<()>
+    where
+        F: Future<Output = ()>,
+    {
+        let mut after_segment_id = 0;
+        loop {
+            let page = self
+                .check_objects(CheckObjectsRequest { after_segment_id })
+                .await?;
+            if page.next == 0 {
+                let findings = &scope.object_findings;
+                let has_room = findings.damaged.lock().len() < DAMAGED_MAX;
+                findings.is_complete.store(has_room, Ordering::Relaxed);
+                return Ok(());
+            }
+            after_segment_id = page.next;
+            pace(page.files).await;
+        }
+    }
+
+    /// Checks the damaged segments again: they may have been dropped, or their files restored.
+    pub(crate) async fn recheck_objects(&self, scope: &Scope) -> Result<()> {
+        let ids = scope.object_findings.segments();
+        let mut left = &ids[..];
+        while !left.is_empty() {
+            let page = self.check_segments(scope, left).await?;
+            left = left.get(page.segments as usize..).unwrap_or_default();
+        }
+        Ok(())
+    }
+
+    /// Checks the first of these segments, as many as fill a page, and updates the findings and the alarm.
+    async fn check_segments(
+        &self,
+        scope: &Scope,
+        ids: &[SegmentId],
+    ) -> Result<CheckObjectsResponse> {
+        let (mut checked, mut paths) = (Vec::new(), BTreeSet::new());
+        for &id in ids.iter().take(PAGE_SEGMENTS) {
+            if paths.len() >= PAGE_FILES {
+                break;
+            }
+            paths.extend(self.expected_files(id)?.into_iter().map(|file| file.path));
+            checked.push(id);
+        }
+        let sizes = self.sizes(paths).await?;
+        let mut page = CheckObjectsResponse {
+            segments: checked.len() as u64,
+            files: sizes.len() as u64,
+            next: checked.last().map_or(0, |id| id.0),
+            ..Default::default()
+        };
+        let mut collections: BTreeMap<i64, CollectionBytes> = BTreeMap::new();
+        for &id in &checked {
+            // Read again: files may be deleted as soon as the metadata no longer needs them.
+            let files = self.expected_files(id)?;
+            let files = files
+                .iter()
+                .filter_map(|file| Some((file, *sizes.get(&file.path)?)));
+            let state = self.state();
+            let Some(segment) = state.segment(id) else {
+                continue;
+            };
+            let collection_id = segment.collection.0;
+            let sums = collections.entry(collection_id).or_insert(CollectionBytes {
+                collection_id,
+                ..Default::default()
+            });
+            let bytes: u64 = files.clone().filter_map(|(_, size)| size).sum();
+            if state.healthy_segment(id).is_none() {
+                sums.dropped_bytes += bytes;
+                continue;
+            }
+            sums.live_bytes += bytes;
+            let damage = DamagedSegment {
+                segment_id: id.0,
+                collection_id,
+                rows: segment.rows,
+                ..Default::default()
+            };
+            page.damaged.extend(with_problems(damage, files));
+        }
+        page.collections = collections.into_values().collect();
+        scope.object_findings.replace(&checked, &page.damaged);
+        if !scope.cancel.is_cancelled() {
+            self.alarms()
+                .set(Alarm::FilesMissing, scope.object_findings.alarm());
+        }
+        Ok(page)
+    }
+
+    async fn sizes(&self, paths: BTreeSet<String>) -> Result<BTreeMap<String, Option<u64>>> {
+        let objects = self.objects().ok_or_else(|| {
+            CoordError::Rejected(
+                RejectReason::IllegalState,
+                "no object store is configured (quorate.objectStore.url)".into(),
+            )
+        })?;
+        let requests = stream::iter(paths).map(|path| {
+            let objects = objects.clone();
+            async move { objects.size(&path).await.map(|size| (path, size)) }
+        });
+        let sizes = requests.buffer_unordered(PARALLEL).try_collect().await;
+        sizes.map_err(|error| CoordError::Internal(error.to_string()))
+    }
+
+    fn expected_files(&self, id: SegmentId) -> Result<Vec<ExpectedFile>> {
+        let logs = self.files_of(id)?;
+        // Milvus reports the size in memory, not that of the file.
+        let has_sizes = !self.settings().mode.is_milvus();
+        let state = self.state();
+        let Some(segment) = state.segment(id) else {
+            return Ok(Vec::new());
+        };
+        let logs = logs.iter().filter_map(|file| {
+            let bytes = u64::try_from(file.log_size_bytes).unwrap_or(0);
+            Some(ExpectedFile {
+                path: LogPath::parse(&path_of(segment, file)).ok()?.to_string(),
+                bytes_min: if has_sizes { bytes } else { bytes.min(1) },
+                index: None,
+            })
+        });
+        let mut files: Vec<ExpectedFile> = logs.collect();
+        for build in state.builds_of(id) {
+            let index = state
+                .index(build.index_id)
+                .filter(|row| row.dropped_at == 0);
+            let (Some(index), Some(built)) =
+                (index.and_then(|row| row.index.as_ref()), build.files())
+            else {
+                continue;
+            };
+            let expected = |path: &String| ExpectedFile {
+                path: path.clone(),
+                bytes_min: 1,
+                index: Some(index.name.clone()),
+            };
+            files.extend(built.paths.iter().map(expected));
+        }
+        Ok(files)
+    }
+}
+
+/// Adds what is wrong with these files; `None` if nothing is.
+fn with_problems<'a>(
+    mut segment: DamagedSegment,
+    files: impl Iterator<Item = (&'a ExpectedFile, Option<u64>)>,
+) -> Option<DamagedSegment> {
+    for (file, size) in files {
+        let Some(problem) = file.problem(size) else {
+            continue;
+        };
+        if segment.problem.is_empty() {
+            segment.problem = problem;
+        }
+        match &file.index {
+            None => segment.binlogs += 1,
+            Some(index) if segment.indexes.contains(index) => {}
+            Some(index) => segment.indexes.push(index.clone()),
+        }
+    }
+    (!segment.problem.is_empty()).then_some(segment)
+}

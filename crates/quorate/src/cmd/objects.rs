@@ -1,0 +1,215 @@
+//! `quorate check --objects`, and `quorate segments abandon` for the segments that it finds.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use quorate_rpc::Retry;
+use quorate_rpc::proto::milvus::data::MarkSegmentsDroppedRequest;
+use quorate_rpc::proto::quorate::admin::{CheckObjectsRequest, CheckObjectsResponse};
+use serde::Serialize;
+
+use super::progress::Progress;
+use super::question::{ask, is_interactive};
+use super::{admin, data_coord, gc, pages, within};
+use crate::answer::{CommandAnswer, TableColumn, bytes, format_table, or_dash};
+use crate::context::Context;
+use crate::error::{CliError, Exit};
+
+/// How long the object store may take for a page.
+const PAGE_TIMEOUT: Duration = Duration::from_secs(120);
+/// Most damaged segments that are listed.
+const LISTED_MAX: usize = 10_000;
+
+#[derive(Debug, Default, Serialize)]
+struct Report {
+    ok: bool,
+    segments: u64,
+    files: u64,
+    damaged_segments: u64,
+    /// The first ten thousand of them.
+    damaged: Vec<DamagedView>,
+    collections: Vec<CollectionView>,
+}
+
+#[derive(Debug, Serialize)]
+struct DamagedView {
+    segment_id: i64,
+    collection_id: i64,
+    rows: i64,
+    /// Missing or truncated ones.
+    binlogs: u64,
+    indexes: Vec<String>,
+    problem: String,
+}
+
+#[derive(Debug, Default, Serialize)]
+struct CollectionView {
+    /// 0: objects whose paths name no collection.
+    id: i64,
+    name: String,
+    live_bytes: u64,
+    dropped_bytes: u64,
+    unknown_bytes: u64,
+}
+
+async fn page(context: &Context, after_segment_id: i64) -> Result<CheckObjectsResponse, CliError> {
+    let context = &context.with_min_timeout(PAGE_TIMEOUT);
+    let client = context.patient_client()?;
+    let call = client.call(Retry::Idempotent, |leader| async move {
+        let request = within(CheckObjectsRequest { after_segment_id }, context.timeout());
+        admin(leader).check_objects(request).await
+    });
+    Ok(call.await?)
+}
+
+pub(super) async fn check(context: &Context) -> Result<CommandAnswer, CliError> {
+    let names = pages::collections(&context.client()?).await?;
+    let mut report = Report::default();
+    let mut collections: BTreeMap<i64, CollectionView> = BTreeMap::new();
+    let mut progress = Progress::new("checking", "segments");
+    let mut after = 0;
+    loop {
+        let page = page(context, after).await?;
+        report.segments += page.segments;
+        report.files += page.files;
+        report.damaged_segments += page.damaged.len() as u64;
+        let room = LISTED_MAX - report.damaged.len();
+        report
+            .damaged
+            .extend(page.damaged.into_iter().take(room).map(|it| DamagedView {
+                segment_id: it.segment_id,
+                collection_id: it.collection_id,
+                rows: it.rows,
+                binlogs: it.binlogs,
+                indexes: it.indexes,
+                problem: it.problem,
+            }));
+        for found in page.collections {
+            let sums = collections.entry(found.collection_id).or_default();
+            sums.live_bytes += found.live_bytes;
+            sums.dropped_bytes += found.dropped_bytes;
+        }
+        progress.at(report.segments, page.segments_total);
+        after = page.next;
+        if after == 0 {
+            break;
+        }
+    }
+    drop(progress);
+    match gc::unknown_objects(context).await {
+        Ok(unknown) => {
+            for found in unknown {
+                collections
+                    .entry(found.collection_id)
+                    .or_default()
+                    .unknown_bytes += found.bytes;
+            }
+        }
+        Err(error) => {
+            quorate_runtime::stderr::tell!("warning: unknown objects are not counted: {error}")
+        }
+    }
+    let names: BTreeMap<i64, String> = names.into_iter().map(|it| (it.id, it.name)).collect();
+    let named = |(id, sums)| CollectionView {
+        id,
+        name: names.get(&id).cloned().unwrap_or_default(),
+        ..sums
+    };
+    report.collections = collections.into_iter().map(named).collect();
+    report.ok = report.damaged_segments == 0;
+    Ok(CommandAnswer::new(&report, report.text())?.exit_unless(report.ok, Exit::Failed))
+}
+
+impl Report {
+    fn text(&self) -> String {
+        let columns = [
+            TableColumn::Number("id"),
+            TableColumn::Text("collection"),
+            TableColumn::Number("live"),
+            TableColumn::Number("dropped"),
+            TableColumn::Number("unknown"),
+        ];
+        let rows = self.collections.iter().map(|it| {
+            let sizes = [it.live_bytes, it.dropped_bytes, it.unknown_bytes].map(bytes);
+            [it.id.to_string(), or_dash(&it.name)]
+                .into_iter()
+                .chain(sizes)
+                .collect()
+        });
+        let sizes = format_table(&columns, rows);
+        let checked = format!("checked {} files of {} segments", self.files, self.segments);
+        if self.ok {
+            return format!("{sizes}\n\n{checked}: every live segment has its files");
+        }
+        let columns = [
+            TableColumn::Number("segment"),
+            TableColumn::Number("collection"),
+            TableColumn::Number("rows"),
+            TableColumn::Number("bad binlogs"),
+            TableColumn::Text("bad indexes"),
+            TableColumn::Text("first problem"),
+        ];
+        let rows = self.damaged.iter().map(|it| {
+            let numbers =
+                [it.segment_id, it.collection_id, it.rows].map(|number| number.to_string());
+            let rest = [
+                it.binlogs.to_string(),
+                or_dash(it.indexes.join(", ")),
+                it.problem.clone(),
+            ];
+            numbers.into_iter().chain(rest).collect()
+        });
+        format!(
+            "{sizes}\n\n{}\n\n{checked}: {} segment(s) are DAMAGED. Restore their files. Otherwise drop and create a bad \
+             index again, and give up a segment with bad binlogs by `quorate segments abandon ID`",
+            format_table(&columns, rows),
+            self.damaged_segments
+        )
+    }
+}
+
+/// Drops a segment, but only if binlogs of it are missing or truncated right now.
+pub(super) async fn abandon(
+    context: &Context,
+    id: i64,
+    yes: bool,
+) -> Result<CommandAnswer, CliError> {
+    gc::somebody_answers(context).await?;
+    let found = page(context, id.saturating_sub(1)).await?.damaged;
+    let Some(segment) = found
+        .iter()
+        .find(|it| it.segment_id == id && it.binlogs > 0)
+    else {
+        let error = anyhow::anyhow!(
+            "segment {id} is not a live segment with missing or truncated binlogs; nothing was dropped"
+        );
+        return Err(CliError::failed(error).hint("`quorate check --objects` lists those that are"));
+    };
+    if !yes && is_interactive() {
+        let question = format!(
+            "Segment {id}: {}. Its {} rows and the deletes that it holds will be lost for good. Abandon it? [y/N]",
+            segment.problem, segment.rows
+        );
+        ask(&question, "nothing was dropped").await?;
+    }
+    let client = context.client()?;
+    let call = client.call(Retry::Idempotent, |leader| async move {
+        let request = MarkSegmentsDroppedRequest {
+            segment_ids: vec![id],
+            ..Default::default()
+        };
+        data_coord(leader).mark_segments_dropped(request).await
+    });
+    let status = call.await?;
+    if status.code != 0 {
+        return Err(CliError::failed(anyhow::Error::msg(status.reason)));
+    }
+    let text = format!(
+        "segment {id} is dropped; load its {} rows again",
+        segment.rows
+    );
+    CommandAnswer::new(
+        &serde_json::json!({ "segment_id": id, "rows": segment.rows }),
+        text,
+    )
+}

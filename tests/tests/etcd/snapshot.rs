@@ -116,6 +116,14 @@ async fn a_snapshot_of_an_etcd_is_copied_unless_it_is_damaged() {
     let mut changed = std::fs::read(OF_AN_ETCD).unwrap();
     changed[30_000] ^= 1;
     let damaged = new.folder().join("damaged").display().to_string();
+    for other_length in [
+        &changed[..changed.len() - 1],
+        &[&changed[..], b"\n"].concat(),
+    ] {
+        std::fs::write(&damaged, other_length).unwrap();
+        let told = copy(&new, &damaged).await.unwrap_err();
+        assert!(told.contains("its length fits neither"), "{told}");
+    }
     std::fs::write(&damaged, changed).unwrap();
     let told = copy(&new, &damaged).await.unwrap_err();
     assert!(told.contains("hash at its end"), "{told}");
@@ -140,4 +148,21 @@ async fn a_snapshot_of_an_etcd_is_copied_unless_it_is_damaged() {
     // It does not replace what is there.
     let told = copy(&new, OF_AN_ETCD).await.unwrap_err();
     assert!(told.contains("43 keys"), "{told}");
+}
+
+#[tokio::test]
+async fn a_database_is_copied_with_a_warning_that_it_has_no_hash() {
+    let new = cluster(1).await;
+    let snapshot = std::fs::read(OF_AN_ETCD).unwrap();
+    let database = new.folder().join("db").display().to_string();
+    std::fs::write(&database, &snapshot[..snapshot.len() - 32]).unwrap();
+    let copied = new
+        .cli(&["migrate", "etcd", "--from-file", &database])
+        .await;
+    let told = String::from_utf8_lossy(&copied.stderr);
+    assert!(
+        copied.status.success() && told.contains("could not be verified"),
+        "{told}"
+    );
+    assert_eq!(all_at(&new, 0).await.kvs.len(), 43);
 }

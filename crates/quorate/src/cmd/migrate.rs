@@ -199,6 +199,11 @@ async fn from_file(
     let opened = opened.map_err(io::Error::other).and_then(|opened| opened);
     let mut file = opened.map_err(|error| CliError::from(error).context(name.clone()))?;
     datacoord::check_leases(&file.leases)?;
+    if !file.is_verified {
+        quorate_runtime::stderr::tell!(
+            "warning: {name} has no hash, so its values could not be verified"
+        );
+    }
     begin(&leader, name, file.revision).await?;
     let target = MigrationTarget::Cluster {
         store: cluster,

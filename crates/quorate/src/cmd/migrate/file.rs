@@ -32,6 +32,8 @@ pub(super) struct EtcdFile {
     file: BoltFile,
     /// The revision of the store in it.
     pub(super) revision: i64,
+    /// It has a hash, and matches it.
+    pub(super) is_verified: bool,
     /// Number of present keys.
     pub(super) keys: u64,
     /// All leases with the TTL that they were granted.
@@ -44,11 +46,11 @@ fn damaged(what: &str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, what)
 }
 
-/// Compares a snapshot with the hash at its end. The database of a member has none.
-fn check_hash(mut file: &File) -> io::Result<()> {
+/// Compares a snapshot with the hash at its end. The database of a member has none: then the result is false.
+fn check_hash(mut file: &File) -> io::Result<bool> {
     let bytes = file.metadata()?.len();
     if bytes % BLOCK_BYTES != HASH_BYTES {
-        return Ok(());
+        return Ok(false);
     }
     let mut progress = Progress::new("checking", "bytes");
     let (mut hash, mut block) = (Sha256::new(), vec![0; READ_BYTES]);
@@ -65,7 +67,7 @@ fn check_hash(mut file: &File) -> io::Result<()> {
     if hash.finalize()[..] != expected[..] {
         return Err(damaged("it differs from the hash at its end"));
     }
-    Ok(())
+    Ok(true)
 }
 
 /// What is kept of the last change of a key: where it is, or nothing if it is a deletion.
@@ -89,8 +91,14 @@ impl EtcdFile {
     /// It is no file of an etcd, or damaged; or it cannot be read.
     pub(super) fn open(path: &Path) -> io::Result<Self> {
         let file = File::open(path)?;
-        check_hash(&file)?;
+        let bytes = file.metadata()?.len();
+        let is_verified = check_hash(&file)?;
         let file = BoltFile::open(file)?;
+        if !is_verified && bytes % BLOCK_BYTES != 0 {
+            return Err(damaged(
+                "its length fits neither a snapshot nor a database: bytes were lost or added at its end",
+            ));
+        }
         let (mut revision, places) = places(&file)?;
         for name in COMPACTED {
             revision = revision.max(compacted(&file, name)?);
@@ -99,6 +107,7 @@ impl EtcdFile {
             leases: leases(&file)?,
             file,
             revision,
+            is_verified,
             keys: 0,
             places,
         };
@@ -138,6 +147,10 @@ fn places(file: &BoltFile) -> io::Result<(i64, Sorted)> {
         let change = ChangeKey::decode(item.key);
         let change = change.ok_or_else(|| damaged("a change has no revision"))?;
         revision = change.revision;
+        // `etcdutl snapshot restore --bump-revision` leaves a revision without a key.
+        if item.value.is_empty() {
+            continue;
+        }
         let kv = KeyValue::decode(item.value)?;
         let is_put = !change.is_delete;
         if kv.key.is_empty() || (is_put && kv.mod_revision != revision) {
@@ -231,5 +244,36 @@ impl OrderedKeys for FileKeys<'_> {
 
     fn end(&self) -> &[u8] {
         self.next.as_ref().map_or(NO_END, |(key, _)| &key[..])
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_bumped_revision_counts_and_is_no_key() {
+        let fill = |file: &mut quorate_bbolt::Writer<'_>| {
+            let change = |revision| {
+                ChangeKey {
+                    revision,
+                    number: 0,
+                    is_delete: false,
+                }
+                .encode()
+            };
+            let put = KeyValue {
+                key: "a".into(),
+                mod_revision: 2,
+                ..Default::default()
+            };
+            file.bucket(KEYS.as_bytes())?;
+            file.put(&change(2), &put.encode_to_vec())?;
+            file.put(&change(1002), &[])
+        };
+        let mut database = tempfile::NamedTempFile::new().unwrap();
+        quorate_bbolt::write(&quorate_bbolt::measure(fill).unwrap(), &mut database, fill).unwrap();
+        let opened = EtcdFile::open(database.path()).unwrap();
+        assert_eq!((opened.keys, opened.revision), (1, 1002));
     }
 }

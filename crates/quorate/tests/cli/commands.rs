@@ -42,6 +42,7 @@ const COMMANDS: &[(&str, &str, Option<i32>)] = &[
     ("partitions restore", "p --collection c", Some(3)),
     ("segments list", "", Some(3)),
     ("segments show", "1", Some(3)),
+    ("segments abandon", "1", Some(3)),
     ("watch", "", Some(3)),
     ("channels list", "", Some(3)),
     ("channels show", "c", Some(3)),

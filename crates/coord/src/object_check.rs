@@ -270,7 +270,7 @@ impl Coordinator {
                 continue;
             };
             let expected = |path: &String| ExpectedFile {
-                path: path.clone(),
+                path: below_root(path).to_owned(),
                 bytes_min: 1,
                 index: Some(index.name.clone()),
             };
@@ -278,6 +278,12 @@ impl Coordinator {
         }
         Ok(files)
     }
+}
+
+/// The path of an index file without the store's root, which a data node reports as part of it.
+fn below_root(path: &str) -> &str {
+    let root = path.rfind("/index_files/").map_or(0, |at| at + 1);
+    &path[root..]
 }
 
 /// Adds what is wrong with these files; `None` if nothing is.

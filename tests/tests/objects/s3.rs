@@ -225,3 +225,26 @@ async fn what_s3_denies_a_data_node_reaches_whoever_can_act() {
     })
     .await;
 }
+
+#[tokio::test]
+async fn binlogs_and_index_files_below_a_prefix_are_not_missing() {
+    let bench = Bench::start().await;
+    let variables = bench.server.variables().into_iter();
+    let options = Options {
+        object_store: Some(bench.server.config("some/prefix").url),
+        variables: variables
+            .map(|(name, value)| (name.to_owned(), value))
+            .collect(),
+        ..Options::new(1, 1)
+    };
+    let cluster = Cluster::start(options).await;
+    for command in [
+        "ingest data/sample.parquet --collection docs --create",
+        "flush --collection docs --wait",
+        "index create --collection docs --field embedding --wait",
+    ] {
+        cluster.json(&command.split(' ').collect::<Vec<_>>()).await;
+    }
+    let report = cluster.json(&["check", "--objects"]).await;
+    assert!(report["files"].as_u64() > Some(0), "{report}");
+}

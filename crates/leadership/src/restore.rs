@@ -18,7 +18,7 @@ const ORIGIN_MS: u64 = 1_735_689_600_000;
 /// A clock that is centuries ahead must not move ids into Milvus's range.
 const ELAPSED_MS_MAX: u64 = 1 << 43;
 
-/// How fast a counter may grow, and what is skipped if it is ahead of the time all the same.
+/// How fast a counter may grow, and what is skipped if it is ahead of the time anyway.
 struct Counter {
     per_ms: u64,
     fallback: u64,

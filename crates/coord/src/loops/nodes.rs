@@ -54,7 +54,7 @@ async fn miss(coordinator: &Coordinator, scope: &Scope) {
 async fn expire(coordinator: &Coordinator, scope: &Scope) {
     let settings = coordinator.settings();
     let lease = settings.policy.node_lease;
-    // The keys of a Milvus that is served say when its nodes are gone (`milvus/session.rs`). If they are read late, the
+    // Milvus's session keys say when its nodes are gone (`milvus/session.rs`). If they are read late, the
     // nodes keep their channels.
     let is_followed = |node: &DataNode| settings.mode.is_milvus() && node.is_of_milvus();
     let (known, followed): (Vec<(DataNodeId, String)>, BTreeSet<DataNodeId>) = {

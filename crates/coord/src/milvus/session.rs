@@ -148,10 +148,10 @@ async fn serve(
         Registration::Current => {}
         Registration::Taken(address) => {
             nodes::remove_all(coordinator, scope).await?;
-            if is_incompatible && !has_collections(&coordinator.state()) {
+            let has_none = !has_collections(&coordinator.state());
+            if has_none && is_incompatible {
                 return Ok(unsupported);
             }
-            let has_none = !has_collections(&coordinator.state());
             if has_none && has_metadata(coordinator, &milvus.keys).await? {
                 return Ok(Some(format!(
                     "the Milvus works with its own DataCoord, at {address}, which has channels or segments; `quorate \

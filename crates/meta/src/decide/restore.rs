@@ -21,7 +21,7 @@ pub(super) fn restore_cluster(
     let beyond = |bound: i64, burnt: u64| bound.checked_add(i64::try_from(burnt).ok()?);
     let (Some(id_bound), Some(next_node_id)) = (
         beyond(state.id_bound(), cmd.ids_burnt),
-        beyond(row.next_node_id.max(1), cmd.node_ids_burnt),
+        beyond(state.next_node_id(), cmd.node_ids_burnt),
     ) else {
         return reject(RejectReason::OverLimit, "ids are used up");
     };

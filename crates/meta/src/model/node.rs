@@ -90,11 +90,6 @@ impl DataNode {
         }
     }
 
-    /// See [`node_label`].
-    pub fn label(&self) -> String {
-        node_label(self.role, self.id)
-    }
-
     /// Whether it is a node of a Milvus.
     pub fn is_of_milvus(&self) -> bool {
         self.role != NodeRole::All

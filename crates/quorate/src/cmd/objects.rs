@@ -187,7 +187,7 @@ pub(super) async fn abandon(
     };
     if !yes && is_interactive() {
         let question = format!(
-            "Segment {id}: {}. Its {} rows and the deletes that it holds will be lost for good. Abandon it? [y/N]",
+            "Segment {id}: {}. Its {} rows and the deletes that it holds will be lost permanently. Abandon it? [y/N]",
             segment.problem, segment.rows
         );
         ask(&question, "nothing was dropped").await?;

@@ -5,6 +5,7 @@
 //! anything.
 
 mod analyzer;
+mod bucket;
 mod check;
 pub mod client;
 pub mod clocks;
@@ -21,6 +22,7 @@ mod indexer;
 mod late;
 pub mod ledger;
 mod lifecycle;
+mod lost_disks;
 mod members;
 mod net;
 mod node_sync;
@@ -92,6 +94,8 @@ pub struct Plan {
     pub wild_clocks: bool,
     /// Whether one of the data nodes reports wrong results of its work.
     pub liar: bool,
+    /// Whether the cluster has a backup target, from which it is restored now and then.
+    pub backups: bool,
     /// A crash right after a step of a protocol.
     pub trap: Option<Trap>,
     /// A planted bug.
@@ -102,7 +106,7 @@ pub struct Plan {
 
 impl Plan {
     /// The plan of a seed: one in four has five replicas, the others three; one in three has wild
-    /// clocks, one in five a data node that lies.
+    /// clocks, one in five a data node that lies, and every other one has backups.
     pub fn of(seed: u64) -> Self {
         Self {
             seed,
@@ -111,6 +115,7 @@ impl Plan {
             nemesis: true,
             wild_clocks: seed % 3 == 2,
             liar: seed % 5 == 4,
+            backups: seed % 2 == 1,
             trap: None,
             sabotage: None,
             print: trace_is_wanted(),
@@ -233,7 +238,7 @@ where
 {
     on_a_thread(seed, move || async move {
         let world = Arc::new(World::new(seed, trace_is_wanted()));
-        let cluster = cluster(&world, replicas, sabotage, None);
+        let cluster = cluster(&world, replicas, sabotage, None, false);
         for id in cluster.ids() {
             if let Err(problem) = cluster.start(id).await {
                 world.violation(problem);
@@ -272,17 +277,32 @@ fn cluster(
     replicas: u64,
     sabotage: Option<Sabotage>,
     trap: Option<Trap>,
+    has_backups: bool,
 ) -> Arc<Cluster> {
     let careless = sabotage == Some(Sabotage::UncountedRows);
     let store = Store::new(world.clone());
     let data_nodes: Vec<_> = (1..=DATA_NODES)
         .map(|number| DataNode::new(number, careless, world.clone(), store.clone()))
         .collect();
-    Cluster::new(world.clone(), replicas, data_nodes, store, sabotage, trap)
+    Cluster::new(
+        world.clone(),
+        replicas,
+        data_nodes,
+        store,
+        sabotage,
+        trap,
+        has_backups,
+    )
 }
 
 async fn simulate(plan: Plan, world: Arc<World>) -> Report {
-    let cluster = cluster(&world, plan.replicas, plan.sabotage, plan.trap);
+    let cluster = cluster(
+        &world,
+        plan.replicas,
+        plan.sabotage,
+        plan.trap,
+        plan.backups,
+    );
     let history = Arc::new(History::default());
     let nemesis = Arc::new(Nemesis {
         cluster: cluster.clone(),
@@ -299,6 +319,9 @@ async fn simulate(plan: Plan, world: Arc<World>) -> Report {
     }
     let (stop, over) = (CancellationToken::new(), CancellationToken::new());
     let watching = tokio::spawn(observer::watch(cluster.clone(), over.clone()));
+    if let Some(bucket) = cluster.bucket.clone() {
+        tokio::spawn(lost_disks::run(cluster.clone(), bucket, stop.clone()));
+    }
     let session = Session::new(cluster.clone(), Place::Client(0));
     let main = workload::create(&session, "main", SHARDS).await;
 

@@ -26,6 +26,10 @@ pub enum Alarm {
     StoreElsewhere,
     /// Files of live segments are missing from the object store, or truncated.
     FilesMissing,
+    /// The backup lacks writes that are no longer recent.
+    BackupBehind,
+    /// This replica belongs to no cluster, and its backup target has the archive of one.
+    BackupFound,
     /// Too few data nodes take work.
     FewDataNodes,
     /// Data nodes are much slower than others, or than before.
@@ -54,7 +58,7 @@ pub enum Alarm {
 
 impl Alarm {
     /// All alarms.
-    pub const ALL: [Self; 20] = [
+    pub const ALL: [Self; 22] = [
         Self::DiskLow,
         Self::DiskSlow,
         Self::ReadOnly,
@@ -63,6 +67,8 @@ impl Alarm {
         Self::StoreForeign,
         Self::StoreElsewhere,
         Self::FilesMissing,
+        Self::BackupBehind,
+        Self::BackupFound,
         Self::FewDataNodes,
         Self::SlowDataNodes,
         Self::SlowObjectStore,
@@ -85,6 +91,7 @@ impl Alarm {
                 | Self::StoreUnclaimed
                 | Self::StoreForeign
                 | Self::FilesMissing
+                | Self::BackupBehind
                 | Self::FewDataNodes
                 | Self::SlowDataNodes
                 | Self::SlowObjectStore
@@ -118,6 +125,8 @@ impl Alarm {
             Self::NoTimeTicks => "no-time-ticks",
             Self::IndexStuck => "index-stuck",
             Self::FilesMissing => "files-missing",
+            Self::BackupBehind => "backup-behind",
+            Self::BackupFound => "backup-found",
             Self::Task => "task",
         }
     }

@@ -1,20 +1,31 @@
-//! Snapshots kept outside the cluster: files in a local folder or on S3, and members restored from
-//! them.
+//! Backups outside the cluster, in a local directory or on S3: snapshots, the archive of the log, and members restored
+//! from them.
 
+mod archive;
 mod file;
 mod folder;
 mod local;
+mod replay;
 mod restore;
+mod windows;
 
+pub use archive::PieceName;
+pub(crate) use archive::{Archive, entry_ms};
 pub use file::{SnapshotFile, send_snapshot};
 pub use folder::{KeptSnapshot, SnapshotFolder, SnapshotName};
 pub(crate) use folder::{due_in_ms, newest_ms, outdated};
-pub use restore::{InitialMember, RestoreFailed, RestorePlan, plan, restore};
+pub use replay::{Replayed, RestorePoint, RestoreStep};
+pub use restore::{
+    Destination, InitialMember, RestoreFailed, RestorePlan, RestoreSource, plan, restore,
+};
+pub use windows::{Backups, ClusterBackup, Position, Until, Window};
 
 use quorate_objects::BinlogError;
 use quorate_rpc::with_causes;
 
-/// Why a snapshot file cannot be written, read or listed.
+use crate::error::CoordError;
+
+/// Why a file of a backup cannot be written, read or listed.
 #[derive(Debug, thiserror::Error)]
 pub enum BackupError {
     /// The URL is invalid, or settings for S3 are missing.
@@ -65,6 +76,14 @@ pub enum BackupError {
         /// What is wrong with it.
         source: std::io::Error,
     },
+    /// A piece of the log archive is missing, corrupt, or not the one that its name says.
+    #[error("{place}: {problem}")]
+    Piece {
+        /// The file.
+        place: String,
+        /// What is wrong with it.
+        problem: String,
+    },
     /// The folder into which a snapshot was to be unpacked cannot be used.
     #[error("cannot unpack a snapshot in {}: {source}", folder.display())]
     Scratch {
@@ -83,6 +102,26 @@ pub enum BackupError {
         #[source]
         source: std::io::Error,
     },
+}
+
+impl From<BackupError> for CoordError {
+    fn from(error: BackupError) -> Self {
+        Self::Internal(with_causes(&error))
+    }
+}
+
+impl BackupError {
+    /// Whether a snapshot file is at fault, and not the store or the local disk.
+    fn is_bad_snapshot(&self) -> bool {
+        use std::io::ErrorKind::{InvalidData, UnexpectedEof};
+        match self {
+            Self::Content { source, .. } | Self::Rows { source, .. } => {
+                matches!(source.kind(), InvalidData | UnexpectedEof)
+            }
+            Self::Store { source, .. } => matches!(source, object_store::Error::NotFound { .. }),
+            _ => false,
+        }
+    }
 }
 
 /// Longest wait for one answer of an object store; its client gives up sooner, with a reason.

@@ -1,7 +1,7 @@
 //! One replica's coordinator, without its sockets: what the gRPC services, the simulation and the
 //! tests call.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
@@ -17,6 +17,7 @@ use tokio::sync::{Semaphore, watch};
 use tokio::time::Instant;
 
 use crate::alarm::{Alarm, Alarms};
+use crate::backup::{BackupError, SnapshotFolder};
 use crate::error::Result;
 use crate::leader::{self, Scope};
 use crate::loops;
@@ -35,6 +36,8 @@ pub struct Coordinator {
     data_nodes: Arc<dyn DataNodes>,
     root_coord: Arc<dyn RootCoord>,
     objects: Option<Arc<dyn Objects>>,
+    /// Opened on first use: a drill must not touch it, and a target that is down must not keep a replica from starting.
+    backup_target: OnceLock<SnapshotFolder>,
     alarms: Arc<Alarms>,
     scope: ArcSwapOption<Scope>,
     /// One permit for each long answer that may be made at a time.
@@ -65,6 +68,7 @@ impl Coordinator {
             data_nodes: Arc::new(MilvusNodes::new(data_nodes, own.clone())),
             root_coord,
             objects,
+            backup_target: OnceLock::new(),
             alarms,
             scope: ArcSwapOption::empty(),
             long_answers: Semaphore::new(LONG_ANSWERS_MAX),
@@ -144,6 +148,21 @@ impl Coordinator {
     /// The data nodes' object store, if there is one.
     pub fn objects(&self) -> Option<&Arc<dyn Objects>> {
         self.objects.as_ref()
+    }
+
+    /// The directory or bucket of `quorate.snapshot.target`.
+    pub(crate) fn backup_target(&self) -> std::result::Result<&SnapshotFolder, BackupError> {
+        if let Some(target) = self.backup_target.get() {
+            return Ok(target);
+        }
+        let settings = self.settings();
+        let opened = SnapshotFolder::from_config(&settings.snapshot.store(&settings.object_store))?;
+        Ok(self.backup_target.get_or_init(|| opened))
+    }
+
+    /// Uses a store that is open already as `quorate.snapshot.target`. Call it before this replica leads.
+    pub fn set_backup_target(&self, target: SnapshotFolder) {
+        self.backup_target.get_or_init(|| target);
     }
 
     /// Where alarms are switched on and off.

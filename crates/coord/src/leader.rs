@@ -1,5 +1,6 @@
 //! What the DataCoord keeps in memory only while this replica leads.
 
+mod backup_progress;
 pub mod grants;
 mod move_monitor;
 mod node_shortage;
@@ -9,6 +10,7 @@ mod scope;
 mod speed_monitor;
 mod ticked_channels;
 
+pub(crate) use backup_progress::BackupProgress;
 pub use move_monitor::MoveMonitor;
 pub use node_shortage::{ShortageMonitor, advice};
 pub use order_troubles::{NodeOrder, OrderTroubles};

@@ -2,6 +2,7 @@
 //! not say what has changed. Nothing is retried within a round: the next round is the retry.
 
 mod announce;
+mod archive;
 pub(crate) mod balance;
 mod channels;
 mod checks;
@@ -78,7 +79,8 @@ pub(crate) fn add_all(coordinator: &Arc<Coordinator>, scope: &Arc<Scope>, loops:
     );
     add_outbound!(add_settled, "milvus-stuck", milvus::stuck::run);
     add_outbound!(add, "root-coord", milvus::root_coord::follow::run);
-    if let Some(interval) = coordinator.settings().snapshot.schedule {
+    if let Some(interval) = coordinator.settings().snapshot.interval() {
+        add_outbound!(add, "archive", archive::run);
         add_outbound!(add, "snapshots", move |coordinator, scope| {
             snapshots::run(coordinator, scope, interval)
         });

@@ -200,6 +200,33 @@ declare! {
         question: "Are scheduled snapshots saved? Each try that fails counts",
         labels: [],
     });
+
+    pub(crate) static ARCHIVE_BYTES: Counter = Counter::new(Metric {
+        name: "quorate_backup_archived_bytes_total",
+        text: "Bytes of log pieces written to the backup target",
+        publisher: Publisher::ReplicaThatLed,
+        unit: "bytes",
+        question: "How fast does the log archive grow?",
+        labels: [],
+    });
+
+    pub(crate) static ARCHIVE_FAILURES: Counter = Counter::new(Metric {
+        name: "quorate_backup_failures_total",
+        text: "Failed attempts to archive the log",
+        publisher: Publisher::ReplicaThatLed,
+        unit: "attempts",
+        question: "Does the backup target reject requests? The leader retries every second",
+        labels: [],
+    });
+
+    pub(crate) static ARCHIVE_GAPS: Counter = Counter::new(Metric {
+        name: "quorate_backup_gaps_total",
+        text: "Gaps in the log archive",
+        publisher: Publisher::ReplicaThatLed,
+        unit: "gaps",
+        question: "How often did the archive begin again with a new snapshot? States inside a gap cannot be restored",
+        labels: [],
+    });
 }
 
 /// All metrics of the coordinator, whoever publishes them.

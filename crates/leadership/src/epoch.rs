@@ -198,6 +198,23 @@ impl Epoch {
         let stamped = unfenced(self.clock.stamp(), command);
         accept(self.proposer.propose_essential(stamped).await?)
     }
+
+    /// Adds something that the cluster has done to the audit trail and the events.
+    ///
+    /// # Errors
+    /// `Overloaded` or `Unknown`, as the proposer says.
+    pub async fn record_action(&self, who: &str, what: String) -> Result<()> {
+        let who = who.to_owned();
+        let record = Command::RecordAction(pb::RecordAction { who, what });
+        let number = match self.propose_unfenced_essential(record).await {
+            // The earliest feature levels have no audit trail.
+            Err(CoordError::Rejected(..)) => return Ok(()),
+            recorded => recorded?.id.unsigned_abs(),
+        };
+        let outcome = "done".into();
+        let end = Command::EndAction(pb::EndAction { number, outcome });
+        self.propose_unfenced_essential(end).await.map(drop)
+    }
 }
 
 /// A cluster that was restored from a snapshot begins at the clocks' time at once, because the snapshot's cluster has

@@ -72,26 +72,11 @@ pub(crate) async fn complete(node: &Node, epoch: &Epoch) -> Result<()> {
     let taken = humantime::format_rfc3339_seconds(
         UNIX_EPOCH + Duration::from_secs((pending.taken_at.ms() / 1000).min(u32::MAX.into())),
     );
-    let record = pb::RecordAction {
-        who: "snapshot restore".into(),
-        what: format!(
-            "Restored from the snapshot of {taken} of cluster {}",
-            pending.cluster_id
-        ),
-    };
-    // The earliest feature levels have no audit trail.
-    if let Ok(reply) = epoch
-        .propose_unfenced_essential(Command::RecordAction(record))
-        .await
-    {
-        let end = pb::EndAction {
-            number: reply.id.unsigned_abs(),
-            outcome: "done".into(),
-        };
-        epoch
-            .propose_unfenced_essential(Command::EndAction(end))
-            .await?;
-    }
+    let what = format!(
+        "Restored from the backup of {taken} of cluster {}",
+        pending.cluster_id
+    );
+    epoch.record_action("snapshot restore", what).await?;
     let ticket = format!("{ORIGIN_TICKET}{}", pending.cluster_id);
     let resume = Command::ResumeGc(pb::ResumeGc {
         ticket,

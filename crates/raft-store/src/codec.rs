@@ -146,7 +146,7 @@ pub(crate) fn get_stored_membership(
     ))
 }
 
-fn put_entry(entry: &Entry) -> proto::Entry {
+pub(crate) fn put_entry(entry: &Entry) -> proto::Entry {
     use proto::entry::Payload as P;
     proto::Entry {
         log_id: Some(put_id(&entry.log_id)),
@@ -158,7 +158,7 @@ fn put_entry(entry: &Entry) -> proto::Entry {
     }
 }
 
-fn get_entry(entry: proto::Entry) -> Result<Entry> {
+pub(crate) fn get_entry(entry: proto::Entry) -> Result<Entry> {
     use proto::entry::Payload as P;
     let id = entry
         .log_id

@@ -13,6 +13,7 @@ mod inspect;
 mod log;
 mod machine;
 mod metrics;
+mod piece;
 mod row_checksum;
 pub mod runtime;
 mod snapshot;
@@ -37,6 +38,7 @@ pub use inspect::{Inspection, LogReport, scrub};
 pub use log::{LogMonitor, LogStats, LogStore, SyncTimes, WriterMode};
 pub use machine::{AppliedEntry, Commit, RowChange, StateMachine};
 pub use metrics::METRICS;
+pub use piece::{LogPiece, PIECE_BYTES_MAX, PieceHeader};
 pub use runtime::Runtime;
 pub use snapshot::{
     DatabaseFile, Restore, RestoreError, Restored, SNAPSHOT_FORMAT, SnapshotContent,

@@ -308,7 +308,7 @@ impl<'a> Commit<'a> {
 }
 
 /// The state behind an entry at `log_id` that sets a membership.
-pub(crate) fn with_membership(
+fn with_membership(
     applied: &AppliedState,
     log_id: LogId,
     mut membership: Membership,

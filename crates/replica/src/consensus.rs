@@ -21,7 +21,7 @@ use openraft::vote::RaftLeaderId;
 use openraft::{RaftMetrics, ServerState};
 use quorate_planted::planted;
 use quorate_raft_store::types::term_of;
-use quorate_raft_store::{Member, MemberId, Payload, Raft, StateStore, TypeConfig};
+use quorate_raft_store::{LogMonitor, Member, MemberId, Payload, Raft, StateStore, TypeConfig};
 use quorate_rpc::answer_wait::{self, GivenUp};
 use quorate_runtime::Opaque;
 use tokio::time::Instant;
@@ -42,6 +42,7 @@ pub use status::{Changes, RaftRole, RaftStatus};
 pub struct Consensus {
     pub(crate) raft: Opaque<Raft<MetaMachine>>,
     store: Opaque<StateStore<MetaMachine>>,
+    log: Opaque<LogMonitor>,
     acks: Arc<ReplicationAcks>,
     handovers: Arc<HandoverReasons>,
     /// Length of the leader lease, shortened for clocks that run at different rates.
@@ -72,6 +73,16 @@ impl Consensus {
     /// The state store.
     pub fn store(&self) -> &StateStore<MetaMachine> {
         &self.store
+    }
+
+    /// Reads the log. Only the entries that are applied are known to be committed.
+    pub fn log(&self) -> &LogMonitor {
+        &self.log
+    }
+
+    /// How many applied entries stay in the log when it is purged, unless it is too large.
+    pub fn entries_kept(&self) -> u64 {
+        self.raft.config().max_in_snapshot_log_to_keep
     }
 
     /// The cluster's id.

@@ -19,6 +19,7 @@ use tonic::{Code, Status};
 
 use super::host::Host;
 use crate::members::must_be_reachable;
+use crate::watch::found_backup;
 
 /// Deadline of a call to one member.
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
@@ -53,6 +54,11 @@ pub(super) async fn init(host: &Arc<Host>, mut members: Vec<Replica>) -> Result<
     }
     let level = greet(host, &members, own).await?;
     let known_id = host.identity().map(|own| own.cluster_id);
+    if known_id.is_none()
+        && let Some(found) = found_backup(host.config()).await
+    {
+        return Err(Status::failed_precondition(found));
+    }
     refuse_foreign_store(host, known_id.as_deref()).await?;
     let cluster_id = match host.identity() {
         Some(identity) => identity.cluster_id,

@@ -135,9 +135,9 @@ impl Config {
         if let Some(problem) = self.policy.plan.contradiction() {
             return fail(problem);
         }
-        if self.snapshot.schedule.is_some() == self.snapshot.target.is_empty() {
+        if self.snapshot.schedule.is_some() && self.snapshot.target.is_empty() {
             return fail(
-                "quorate.snapshot.schedule and quorate.snapshot.target go together: when, and where to",
+                "quorate.snapshot.schedule needs quorate.snapshot.target, which says where snapshots are saved",
             );
         }
         for (store, key) in [
@@ -241,7 +241,7 @@ impl Config {
     /// Scheduled snapshots that outlive the files which they name.
     fn retention_doubt(&self) -> Option<String> {
         let older = u32::try_from(self.snapshot.keep.saturating_sub(1)).unwrap_or(u32::MAX);
-        let kept_ms = u64::try_from(self.snapshot.schedule?.saturating_mul(older).as_millis())
+        let kept_ms = u64::try_from(self.snapshot.interval()?.saturating_mul(older).as_millis())
             .unwrap_or(u64::MAX);
         let tolerance_ms = self.policy.plan.gc.drop_tolerance_ms;
         let collects = self.policy.gc.enabled && !self.object_store.url.is_empty();

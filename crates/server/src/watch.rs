@@ -4,6 +4,7 @@
 //! wrong, and how healthy this replica is. The others measure, ask the other replicas, and carry out what is decided.
 //! Each task measures on its own, so that a disk that hangs in one call is still seen by the others.
 
+mod backup_found;
 mod data;
 mod disk;
 mod disk_room;
@@ -40,6 +41,7 @@ use super::replica::Replica;
 use disk::{DiskRoom, DiskState};
 use report::Facts;
 
+pub(super) use backup_found::found_backup;
 pub(super) use data::damaged;
 pub(super) use disk_room::{prepare_reserve, room_left, wait_more_room};
 pub(super) use lost_entries::find_lost_entries;
@@ -246,6 +248,7 @@ pub(super) fn facts(host: &Host) -> Facts {
     facts.alarms.extend(replica.coordinator().scarcity_alarm());
     facts.alarms.extend(replica.coordinator().speed_alarms());
     facts.alarms.extend(replica.coordinator().clock_alarm());
+    facts.alarms.extend(replica.coordinator().backup_alarm());
     let misplaced = replica.address_mismatch(host.config());
     facts
         .alarms
@@ -291,12 +294,21 @@ fn panicked() -> Option<(Alarm, String)> {
 /// Checks the member that this process is, or becomes, until it must go out of service. Returns why.
 pub(super) async fn watch(host: &Arc<Host>) -> String {
     let mut tick = tokio::time::interval(Duration::from_millis(100));
-    let replica = loop {
-        tick.tick().await;
-        if let Some(replica) = host.replica() {
-            break replica;
+    let joined = async {
+        loop {
+            if let Some(replica) = host.replica() {
+                break replica;
+            }
+            tick.tick().await;
         }
     };
+    let replica = tokio::select! {
+        // A member, above all that of a drill, does not look at the target.
+        biased;
+        replica = joined => replica,
+        never = backup_found::watch(host) => match never {},
+    };
+    host.alarms().set(Alarm::BackupFound, None);
     let never = |never: Infallible| match never {};
     tokio::select! {
         it = run_restarting("disk-room", || disk_room::watch(host, &replica)) => never(it),

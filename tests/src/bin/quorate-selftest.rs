@@ -102,6 +102,14 @@ const BUGS: &[(&str, &str)] = &[
         "watch-gap",
         "a watch that begins in the past misses a change when it has caught up",
     ),
+    (
+        "archive-skips-entries",
+        "a new leader does not archive what its predecessor left",
+    ),
+    (
+        "archive-waits-until-full",
+        "a piece of the log is archived only when it is full",
+    ),
 ];
 
 /// Runs seeds until one fails, and prints the seed and the violation.

@@ -90,7 +90,7 @@ impl Store {
         self.hold().away_until = Duration::ZERO;
     }
 
-    fn is_away(&self) -> bool {
+    pub(super) fn is_away(&self) -> bool {
         self.world.now() < self.hold().away_until
     }
 
@@ -101,12 +101,17 @@ impl Store {
         tokio::time::sleep(time).await;
     }
 
-    /// Writes an object, however long it takes.
-    pub async fn put(&self, path: &str, content: Content) {
+    /// Waits until a request arrives.
+    pub(super) async fn wait_until_reached(&self) {
         self.latency().await;
         while self.is_away() {
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
+    }
+
+    /// Writes an object, however long it takes.
+    pub async fn put(&self, path: &str, content: Content) {
+        self.wait_until_reached().await;
         self.world.note(format_args!("put {path}"));
         let written = self.world.now();
         let stored = Stored { content, written };
@@ -115,10 +120,7 @@ impl Store {
 
     /// Reads an object, however long it takes; `None` if it does not exist.
     pub async fn get(&self, path: &str) -> Option<Content> {
-        self.latency().await;
-        while self.is_away() {
-            tokio::time::sleep(Duration::from_millis(100)).await;
-        }
+        self.wait_until_reached().await;
         self.peek(path)
     }
 
@@ -180,12 +182,7 @@ impl SimObjects {
     }
 
     async fn reach(&self, action: &'static str, path: &str) -> Result<(), ObjectsError> {
-        let waits = async {
-            self.store.latency().await;
-            while self.store.is_away() {
-                tokio::time::sleep(Duration::from_millis(100)).await;
-            }
-        };
+        let waits = self.store.wait_until_reached();
         tokio::select! {
             biased;
             () = self.life.cancelled() => Err(Self::failed(action, path)),

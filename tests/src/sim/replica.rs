@@ -10,6 +10,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use object_store::memory::InMemory;
+use quorate_coord::backup::SnapshotFolder;
 use quorate_coord::{CoordError, Coordinator};
 use quorate_meta::pb::Stamped;
 use quorate_raft_store::{MemDisk, Member, MemberId, open_mem};
@@ -21,6 +23,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::Sabotage;
+use super::bucket::SimBucket;
 use super::clocks::SimClocks;
 use super::data_node::DataNode;
 use super::late;
@@ -90,6 +93,8 @@ pub struct Cluster {
     pub data_nodes: Vec<Arc<DataNode>>,
     /// The object store.
     pub store: Arc<Store>,
+    /// The backup target, if there is one.
+    pub(super) bucket: Option<Arc<InMemory>>,
     /// What was promised to data nodes and clients.
     pub ledger: Arc<Ledger>,
     sabotage: Option<Sabotage>,
@@ -168,13 +173,21 @@ impl Cluster {
         store: Arc<Store>,
         sabotage: Option<Sabotage>,
         trap: Option<Trap>,
+        has_backups: bool,
     ) -> Arc<Self> {
+        let mut config = config();
+        if has_backups {
+            config.snapshot.target = "bucket".into();
+            config.snapshot.schedule = Some(Duration::from_secs(15));
+            config.snapshot.keep = 2;
+        }
         let hosts = (1..=replicas)
             .map(|id| (MemberId(id), Host::new(&world, MemberId(id))))
             .collect();
         Arc::new(Self {
             world,
-            config: config(),
+            config,
+            bucket: has_backups.then(Arc::default),
             data_nodes,
             store,
             ledger: Arc::new(Ledger::default()),
@@ -347,6 +360,15 @@ impl Cluster {
             Some(Arc::new(objects)),
             Arc::default(),
         );
+        if let Some(files) = self.bucket.clone() {
+            let bucket = SimBucket {
+                files,
+                store: self.store.clone(),
+                world: self.world.clone(),
+                life: life.clone(),
+            };
+            coordinator.set_backup_target(SnapshotFolder::in_store(Arc::new(bucket), "bucket"));
+        }
         let running = Running {
             run,
             coordinator,

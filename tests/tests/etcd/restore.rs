@@ -64,7 +64,7 @@ async fn a_restore_leaves_one_event_and_skips_revisions_once() {
     assert_eq!(put(&new, "k", "2").await, revision + 1);
     let events = new.json(&["events"]).await.to_string();
     assert_eq!(
-        events.matches("Restored from the snapshot of 2").count(),
+        events.matches("Restored from the backup of 2").count(),
         1,
         "{events}"
     );

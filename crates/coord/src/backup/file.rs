@@ -275,7 +275,7 @@ impl SnapshotFile {
         scanned.map_err(|source| self.rows(source))
     }
 
-    fn rows(&self, source: io::Error) -> BackupError {
+    pub(super) fn rows(&self, source: io::Error) -> BackupError {
         BackupError::Rows {
             place: self.place.clone(),
             source,

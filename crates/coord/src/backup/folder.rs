@@ -63,10 +63,10 @@ pub struct KeptSnapshot {
 /// A local folder, or a prefix in a bucket.
 #[derive(Clone, Debug)]
 pub struct SnapshotFolder {
-    store: Arc<dyn ObjectStore>,
+    pub(super) store: Arc<dyn ObjectStore>,
     root: Path,
     /// Its path, if it is a local folder.
-    local: Option<PathBuf>,
+    pub(super) local: Option<PathBuf>,
     place: String,
 }
 
@@ -85,7 +85,22 @@ impl SnapshotFolder {
         })
     }
 
-    fn path(&self, name: &str) -> Path {
+    /// The root of an object store, which messages call `place`.
+    pub fn in_store(store: Arc<dyn ObjectStore>, place: &str) -> Self {
+        Self {
+            store,
+            root: Path::default(),
+            local: None,
+            place: place.to_owned(),
+        }
+    }
+
+    /// Its name in messages.
+    pub fn display_name(&self) -> &str {
+        &self.place
+    }
+
+    pub(super) fn path(&self, name: &str) -> Path {
         self.root.parts().chain(Path::from(name).parts()).collect()
     }
 

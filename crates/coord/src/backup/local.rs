@@ -85,7 +85,7 @@ pub(super) async fn delete_unfinished(
             let whole = name.and_then(|name| name.split('#').next());
             if whole.is_some_and(&is_meant) {
                 std::fs::remove_file(folder.join(&staged))?;
-                tracing::info!(file = ?staged, "piece of a snapshot deleted whose writer died");
+                tracing::info!(file = ?staged, "deleted an unfinished file of a backup");
             }
         }
         Ok(())

@@ -1,6 +1,6 @@
-//! Restores a new cluster from a snapshot file. Each member is restored separately, and all get the same state.
+//! Restores a new cluster from a backup. Each member is restored separately, and all get the same state.
 //!
-//! Cluster id, node ids, membership and the first entry of the log follow from the file, the list of
+//! Cluster id, node ids, membership and the first entry of the log follow from the restored state, the list of
 //! members and the token alone, so the members need not communicate.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,13 +13,13 @@ use quorate_meta::feature::RESTORE_BY_TIME;
 use quorate_meta::model::restore::{DRILL_TICKET, ORIGIN_TICKET, RESTORE_TICKET};
 use quorate_meta::{State, Ts, pb};
 use quorate_raft_store::{
-    DataDirIdentity, FORMAT_VERSION, Member, MemberId, Membership, Options, Payload, Restore,
-    RestoreError, Restored, SnapshotSummary,
+    DataDirIdentity, FORMAT_VERSION, MemDisk, Member, MemberId, Membership, Options, Payload,
+    Restore, RestoreError, Restored, SnapshotSummary,
 };
 use quorate_replica::MetaMachine;
 use quorate_rpc::channel::check_address;
 
-use super::{BackupError, SnapshotFile};
+use super::{BackupError, Position, SnapshotFile};
 use crate::wire::hex;
 
 /// Ids, data node ids and revisions that are skipped for replicas of earlier releases. Those of this release skip by the
@@ -57,6 +57,60 @@ pub enum RestoreFailed {
     /// The file has changed since it was verified.
     #[error("{0} was changed while it was read; try again")]
     Changed(String),
+    /// The backup target does not have the state that was asked for.
+    #[error("{problem}; nothing was restored{}", latest.map_or_else(String::new, |it| format!(". The latest state that can be restored is that of {it}: use --until {}", it.index)))]
+    Backup {
+        /// Why not.
+        problem: String,
+        /// The latest state that it has.
+        latest: Option<Position>,
+    },
+}
+
+/// The state with which a restored cluster begins.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RestoreSource {
+    /// The cluster that had it.
+    pub cluster_id: String,
+    /// When it had it.
+    pub position: Position,
+    /// Distinguishes it from every other state.
+    id: [u8; 32],
+}
+
+impl From<&SnapshotSummary> for RestoreSource {
+    fn from(snapshot: &SnapshotSummary) -> Self {
+        let manifest = &snapshot.manifest;
+        Self {
+            cluster_id: manifest.cluster_id.clone(),
+            position: Position {
+                index: manifest.applied.index().unwrap_or(0),
+                ms: manifest.created_ms,
+            },
+            id: snapshot.root,
+        }
+    }
+}
+
+impl RestoreSource {
+    /// A state at a backup target. It is the same whichever snapshot leads to it.
+    pub(super) fn archived(cluster_id: &str, position: Position) -> Self {
+        let name = format!("{cluster_id} {} {}", position.index, position.ms);
+        Self {
+            cluster_id: cluster_id.to_owned(),
+            position,
+            id: blake3::derive_key("quorate 2026 id of an archived state", name.as_bytes()),
+        }
+    }
+}
+
+/// Where a member is restored to.
+#[derive(Clone, Copy)]
+pub enum Destination<'a> {
+    /// An empty data directory.
+    Directory(&'a Path),
+    /// An empty simulated disk.
+    Simulated(&'a Arc<MemDisk>),
 }
 
 /// The identity of one member of the restored cluster.
@@ -73,14 +127,14 @@ pub struct RestorePlan {
     ticket: &'static str,
 }
 
-/// Plans the member called `own` in a cluster of `members` with the rows of `snapshot`. The token distinguishes
+/// Plans the member called `own` in a cluster of `members` with the state of `source`. The token distinguishes
 /// clusters that are restored from one file to the same addresses. In a `drill` the snapshot's cluster goes on, and the
 /// new one leaves its object store alone.
 ///
 /// # Errors
 /// The list of members is invalid, or `own` is not in it.
 pub fn plan(
-    snapshot: &SnapshotSummary,
+    source: &RestoreSource,
     members: &[InitialMember],
     own: &str,
     token: &str,
@@ -118,15 +172,15 @@ pub fn plan(
         .collect();
     let voters: BTreeSet<MemberId> = nodes.keys().copied().collect();
     let ticket = if drill { DRILL_TICKET } else { RESTORE_TICKET };
-    let cluster_id = cluster_id(&snapshot.root, nodes.values(), token, drill);
+    let cluster_id = cluster_id(&source.id, nodes.values(), token, drill);
     let membership = Membership::new(vec![voters], nodes)
         .map_err(|error| RestoreFailed::Members(error.to_string()))?;
     Ok(RestorePlan {
         cluster_id,
         node_id,
         membership,
-        origin: snapshot.manifest.cluster_id.clone(),
-        created_ms: snapshot.manifest.created_ms,
+        origin: source.cluster_id.clone(),
+        created_ms: source.position.ms,
         ticket,
     })
 }
@@ -179,7 +233,41 @@ fn first_entry(state: &State, plan: &RestorePlan) -> Bytes {
     encode_entry(vec![unfenced(created, restore), unfenced(created, origin)])
 }
 
-/// Restores that member into `data_dir`. `last` is the last frame of the file as it was verified. `each` gets the
+/// A member that is being restored.
+pub(super) struct Restoring {
+    pub member: Restore<MetaMachine>,
+    machine: Arc<MetaMachine>,
+}
+
+impl Restoring {
+    pub fn begin(plan: &RestorePlan, destination: Destination<'_>) -> Result<Self, RestoreError> {
+        let machine = Arc::new(MetaMachine::new());
+        machine.checks().disable();
+        let identity = DataDirIdentity {
+            format_version: FORMAT_VERSION,
+            cluster_id: plan.cluster_id.clone(),
+            node_id: plan.node_id,
+        };
+        let member = match destination {
+            Destination::Directory(path) => {
+                Restore::begin(path, identity, machine.clone(), &Options::default())?
+            }
+            Destination::Simulated(disk) => {
+                Restore::begin_mem(disk, plan.node_id, machine.clone())?
+            }
+        };
+        Ok(Self { member, machine })
+    }
+
+    pub async fn finish(self, plan: &RestorePlan) -> Result<Restored, RestoreError> {
+        let first = || Payload(first_entry(&self.machine.read(), plan));
+        self.member
+            .finish_with(plan.membership.clone(), first)
+            .await
+    }
+}
+
+/// Restores a member from a snapshot file into `data_dir`. `last` is the last frame of the file as it was verified. `each` gets the
 /// number of bytes that were read so far, and the size of the file.
 ///
 /// # Errors
@@ -191,41 +279,30 @@ pub async fn restore(
     data_dir: &Path,
     each: impl FnMut(u64, u64),
 ) -> Result<Restored, RestoreFailed> {
-    let identity = DataDirIdentity {
-        format_version: FORMAT_VERSION,
-        cluster_id: plan.cluster_id.clone(),
-        node_id: plan.node_id,
-    };
-    let machine = Arc::new(MetaMachine::new());
-    let mut restore = Restore::begin(data_dir, identity, machine.clone(), &Options::default())?;
-    let taken = file.read_all(each, |frame| restore.push(frame)).await?;
+    let mut restoring = Restoring::begin(plan, Destination::Directory(data_dir))?;
+    let taken = file
+        .read_all(each, |frame| restoring.member.push(frame))
+        .await?;
     if taken != *last {
         return Err(RestoreFailed::Changed(file.display_name().to_owned()));
     }
-    let first = || Payload(first_entry(&machine.read(), plan));
-    Ok(restore.finish_with(plan.membership.clone(), first).await?)
+    Ok(restoring.finish(plan).await?)
 }
 
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
-    use quorate_raft_store::{AppliedState, SnapshotContent, SnapshotManifest};
 
     use super::*;
 
-    fn snapshot(root: u8) -> SnapshotSummary {
-        SnapshotSummary {
-            manifest: SnapshotManifest {
-                format: 1,
-                applied: AppliedState::default(),
-                cluster_id: "old".into(),
-                created_ms: 5,
-                release: String::new(),
-                files: Vec::new(),
+    fn snapshot(index: u8) -> RestoreSource {
+        RestoreSource::archived(
+            "old",
+            Position {
+                index: index.into(),
+                ms: 1,
             },
-            content: SnapshotContent::Files(Vec::new()),
-            root: [root; 32],
-        }
+        )
     }
 
     fn member(name: &str, host: u8) -> InitialMember {

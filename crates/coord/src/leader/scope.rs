@@ -16,6 +16,7 @@ use quorate_rpc::proto::quorate::node::Speeds;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+use super::BackupProgress;
 use super::grants::Grants;
 use super::move_monitor::MoveMonitor;
 use super::node_shortage::ShortageMonitor;
@@ -96,6 +97,8 @@ pub struct Scope {
     pub(crate) owner: Mutex<Option<StoreOwnership>>,
     /// When the newest scheduled snapshot was taken, in milliseconds since the Unix epoch; 0 = not known.
     pub snapshot_saved_ms: AtomicU64,
+    /// How current the backup is.
+    pub(crate) backup: watch::Sender<BackupProgress>,
     /// How long flushes take.
     pub flushes: Flushes,
     /// One step of a move of a Milvus's metadata at a time.
@@ -143,6 +146,7 @@ impl Scope {
             gc_scan: tokio::sync::Mutex::default(),
             owner: Mutex::default(),
             snapshot_saved_ms: AtomicU64::new(0),
+            backup: watch::Sender::default(),
             flushes: Flushes::default(),
             lease_clock,
             milvus_step: tokio::sync::Mutex::default(),

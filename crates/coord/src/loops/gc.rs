@@ -158,6 +158,8 @@ pub(crate) enum Obstacle {
     },
     /// The metadata of a Milvus is not here, or not as a whole; the text says why.
     Milvus(&'static str),
+    /// The backup lags, and its latest state may need the files.
+    BackupBehind,
     /// An operator paused it.
     Paused {
         /// How much longer.
@@ -172,6 +174,9 @@ impl fmt::Display for Obstacle {
             Self::Off => f.write_str("it is switched off (dataCoord.enableGarbageCollection)"),
             Self::Owner(reason) => f.write_str(reason),
             Self::Milvus(reason) => f.write_str(reason),
+            Self::BackupBehind => f.write_str(
+                "the backup is behind, and may need the files; `quorate status` says why",
+            ),
             Self::ClocksBehind { ms } => write!(
                 f,
                 "the replicas' clocks are {} s behind the cluster's time; set them right, or wait until the time \
@@ -198,6 +203,7 @@ impl PlanReason for Obstacle {
             Self::Owner(_) => &["10.7"],
             Self::ClocksBehind { .. } | Self::ClocksApart { .. } => &["10.11"],
             Self::Milvus(_) => &["10.14"],
+            Self::BackupBehind => &["10.16"],
             Self::Paused { .. } => &["10.8"],
         }
     }
@@ -212,6 +218,7 @@ pub(crate) fn may_collect(
     scope: &Scope,
 ) -> std::result::Result<(), Obstacle> {
     match coordinator.objects() {
+        Some(_) if coordinator.backup_alarm().is_some() => Err(Obstacle::BackupBehind),
         Some(_) => may_end_tolerances(coordinator, scope),
         None => Err(Obstacle::NoStore),
     }

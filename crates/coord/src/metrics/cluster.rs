@@ -120,6 +120,15 @@ declare! {
         question: "When was the newest scheduled snapshot taken? There is no value before the first one",
         labels: [],
     });
+
+    static BACKUP_LAG_SECONDS: Gauge = Gauge::new(Metric {
+        name: "quorate_backup_lag_seconds",
+        text: "Age of the oldest write that is not in the backup",
+        publisher: Publisher::Leader,
+        unit: "seconds",
+        question: "How much would be lost with all disks? It stays below 5 s. There is no value without a backup target",
+        labels: [],
+    });
 }
 
 /// The cluster's metrics in Prometheus's format; empty on a replica that does not lead.
@@ -160,6 +169,9 @@ fn totals(coordinator: &Coordinator, scope: &Scope) {
                 .count() as f64,
         );
         COLLECTIONS.set(state.counts().collections as f64);
+    }
+    if let Some(backup) = coordinator.backup_status() {
+        BACKUP_LAG_SECONDS.set(backup.lag_ms as f64 / 1e3);
     }
     let saved_ms = scope.snapshot_saved_ms.load(Ordering::Relaxed);
     if saved_ms > 0 {

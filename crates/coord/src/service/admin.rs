@@ -85,6 +85,7 @@ impl Coordinator {
             channels: counts.channels as u64,
             data_nodes: (counts.nodes - counts.index_nodes) as u64,
             index_nodes: counts.index_nodes as u64,
+            backup: self.backup_status(),
             digest: hex(&applied.digest),
             snapshot_index: raft.snapshot_index,
             purged_index: raft.purged_index,

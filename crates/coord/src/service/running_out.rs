@@ -124,7 +124,7 @@ impl Coordinator {
     /// This replica does not lead.
     pub async fn running_out(&self, for_operators: bool) -> Result<Vec<RunningOut>> {
         let notes = self.notes()?;
-        let schedule = self.settings().snapshot.schedule;
+        let schedule = self.settings().snapshot.interval();
         let state = self.read().await?;
         let now_ms = notes.now(&state)?.ms();
         let mut found = Vec::new();

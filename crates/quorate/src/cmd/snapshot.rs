@@ -25,9 +25,9 @@ pub(crate) enum Command {
     Save(save::Args),
     /// Check a snapshot file, and show what is in it
     Status(status::Args),
-    /// Make the data folder for one replica of a new cluster from a snapshot file
+    /// Restore one replica of a new cluster from a backup target or a snapshot file
     Restore(restore::Args),
-    /// List the snapshot files in a folder or bucket
+    /// List the snapshots in a directory or bucket, and the times that can be restored
     List(list::Args),
 }
 

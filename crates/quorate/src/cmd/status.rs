@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures::future::join_all;
+use quorate_meta::text::format_duration;
 use quorate_rpc::proto::quorate::admin::{Port, StatusRequest, StatusResponse};
 use quorate_rpc::{Client, causes_of};
 use serde::Serialize;
@@ -88,10 +89,33 @@ struct ClusterView {
     data_nodes: u64,
     index_nodes: u64,
     feature_level: u32,
+    /// How current the backup is; none without a backup target or a leader.
+    backup: Option<BackupView>,
     /// Problems that need action.
     attention: Vec<String>,
     /// What runs out within 30 days; empty while nobody serves.
     running_out: Vec<RunningOutView>,
+}
+
+#[derive(Debug, Serialize)]
+struct BackupView {
+    target: String,
+    restorable_index: u64,
+    lag_ms: u64,
+    problem: String,
+}
+
+impl BackupView {
+    fn text(&self) -> String {
+        let state = match self.lag_ms {
+            0 => "current".to_owned(),
+            lag_ms => format!("{} behind", format_duration(lag_ms)),
+        };
+        match self.problem.as_str() {
+            "" => format!("{state}, in {}", self.target),
+            problem => format!("{state}, in {}: {problem}", self.target),
+        }
+    }
 }
 
 #[derive(Debug, Serialize)]
@@ -217,6 +241,12 @@ fn view_of(answers: Answers) -> ClusterView {
         data_nodes: best.data_nodes,
         index_nodes: best.index_nodes,
         feature_level: best.feature_level,
+        backup: best.backup.map(|it| BackupView {
+            target: it.target,
+            restorable_index: it.restorable_index,
+            lag_ms: it.lag_ms,
+            problem: it.problem,
+        }),
         attention,
         running_out: Vec::new(),
     }
@@ -394,6 +424,7 @@ fn text_of(view: &ClusterView) -> String {
             summary.push(("index nodes", view.index_nodes.to_string()));
         }
     }
+    summary.extend(view.backup.as_ref().map(|backup| ("backup", backup.text())));
     let summary = format_pairs(summary);
     let columns = [
         TableColumn::Number("replica"),

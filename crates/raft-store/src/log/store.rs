@@ -109,6 +109,17 @@ impl LogMonitor {
         self.tail(|tail| tail.index_within(bytes))
     }
 
+    /// The entries in `from..to`: at least one, and about `bytes`. `None`: the log does not hold the entry at `from`.
+    ///
+    /// # Errors
+    /// The log is closed, or cannot be read.
+    pub fn entries(&self, from: u64, to: u64, bytes: usize) -> io::Result<Option<Vec<Entry>>> {
+        let shared = self.0.upgrade().ok_or_else(|| gone(()))?;
+        let entries = LogStore { shared }.read(from, to, Some(bytes))?;
+        let is_held = entries.first().is_some_and(|it| it.log_id.index == from);
+        Ok(is_held.then_some(entries))
+    }
+
     /// How long its syncs take; nothing once the log is closed. A writer that is a task is not timed.
     pub fn sync_times(&self) -> Option<SyncTimes> {
         Some(self.0.upgrade()?.syncs.times())

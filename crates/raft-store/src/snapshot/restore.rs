@@ -1,8 +1,8 @@
 //! A new cluster's member out of a snapshot, in an empty folder and without its cluster.
 //!
 //! What is made is what a member of the new cluster would hold if the snapshot's rows had been
-//! applied by it: the rows as they are; behind them the new membership, as if an entry of the next
-//! term had set it; behind that, in the log and not yet applied, one entry of the caller's. All of
+//! applied by it: the rows as they are; then any later entries that the caller replays; then the new membership, in an
+//! entry of the next term; behind that, in the log and not yet applied, one entry of the caller's. All of
 //! it follows from the snapshot and the arguments, so members that are restored apart are equal. The
 //! vote says that nobody can be elected in the term these entries have.
 //!
@@ -13,18 +13,23 @@
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use openraft::storage::{IOFlushed, RaftLogStorage};
 use openraft::type_config::TypeConfigExt;
 
 use crate::identity::{self, DataDir, DataDirError, DataDirIdentity};
 use crate::log::LogStore;
-use crate::machine::{StateMachine, with_membership};
+use crate::machine::StateMachine;
+use crate::snapshot::SnapshotManifest;
 use crate::state::{AppliedState, StagedSnapshot, StateStore};
 use crate::types::{
     Entry, EntryPayload, LogId, MemberId, Membership, Payload, TypeConfig, Vote, log_id, term_of,
 };
-use crate::{OpenError, Options};
+use crate::{MemDisk, OpenError, Options};
+
+/// Entries that a replay applies in one write.
+const REPLAY_ENTRIES: usize = 128;
 
 /// Why a member cannot be restored.
 #[derive(Debug, thiserror::Error)]
@@ -52,18 +57,24 @@ pub struct Restored {
 /// A member on its way out of a snapshot. Dropped before [`finish`](Self::finish) has succeeded, it
 /// empties its folder again.
 pub struct Restore<M: StateMachine> {
-    path: PathBuf,
+    /// `None` on a simulated disk.
+    path: Option<PathBuf>,
     /// `None` once it was taken apart.
     parts: Option<Parts<M>>,
     finished: bool,
 }
 
 struct Parts<M: StateMachine> {
-    dir: DataDir,
+    dir: Option<DataDir>,
     log: LogStore,
     state: StateStore<M>,
-    staging: StagedSnapshot,
-    identity: DataDirIdentity,
+    /// `None` once the snapshot is loaded.
+    staging: Option<StagedSnapshot>,
+    node_id: MemberId,
+}
+
+fn ended() -> io::Error {
+    io::Error::other("the restore has ended")
 }
 
 impl<M: StateMachine> Restore<M> {
@@ -79,21 +90,31 @@ impl<M: StateMachine> Restore<M> {
     ) -> Result<Self, RestoreError> {
         let dir = DataDir::begin_restore(path)?;
         let mut restore = Self {
-            path: path.to_owned(),
+            path: Some(path.to_owned()),
             parts: None,
             finished: false,
         };
         dir.init(identity.clone())?;
         let (log, state) = crate::open(&dir, machine, options)?;
-        let staging = state.stage_snapshot();
-        restore.parts = Some(Parts {
-            dir,
-            log,
-            state,
-            staging,
-            identity,
-        });
+        restore.parts = Some(Parts::new(Some(dir), log, state, identity.node_id));
         Ok(restore)
+    }
+
+    /// Begins on an empty simulated disk; see [`open_mem`](crate::open_mem).
+    ///
+    /// # Errors
+    /// The disk cannot be opened.
+    pub fn begin_mem(
+        disk: &Arc<MemDisk>,
+        node_id: MemberId,
+        machine: Arc<M>,
+    ) -> Result<Self, RestoreError> {
+        let (log, state) = crate::open_mem(disk, machine, Duration::ZERO)?;
+        Ok(Self {
+            path: None,
+            parts: Some(Parts::new(None, log, state, node_id)),
+            finished: false,
+        })
     }
 
     /// Takes the snapshot's next frame.
@@ -101,10 +122,52 @@ impl<M: StateMachine> Restore<M> {
     /// # Errors
     /// It is damaged, or the disk failed.
     pub fn push(&mut self, frame: &[u8]) -> io::Result<()> {
-        match &mut self.parts {
-            Some(parts) => parts.staging.push_chunk(frame),
-            None => Err(io::Error::other("the restore has ended")),
+        let staging = self.parts.as_mut().and_then(|it| it.staging.as_mut());
+        staging.ok_or_else(ended)?.push_chunk(frame)
+    }
+
+    /// The snapshot's manifest, from its first frame until it is loaded.
+    pub fn manifest(&self) -> Option<&SnapshotManifest> {
+        self.parts.as_ref()?.staging.as_ref()?.manifest()
+    }
+
+    /// Loads the snapshot after its last frame. [`replay`](Self::replay) and [`finish`](Self::finish) do so if needed.
+    ///
+    /// # Errors
+    /// The snapshot is not whole, this release cannot read its rows, or the disk failed.
+    pub async fn load(&mut self) -> io::Result<()> {
+        let mut parts = self.parts.take().ok_or_else(ended)?;
+        parts.load().await?;
+        self.parts = Some(parts);
+        Ok(())
+    }
+
+    /// Applies entries that the snapshot's cluster committed next, and returns the state after them.
+    ///
+    /// # Errors
+    /// An entry is not the next one or cannot be applied, or the disk failed.
+    pub async fn replay(&mut self, entries: Vec<Entry>) -> io::Result<AppliedState> {
+        // After an error the restore has ended: it must not be finished with a part of the entries.
+        let mut parts = self.parts.take().ok_or_else(ended)?;
+        parts.load().await?;
+        let next = parts.state.applied().index().map_or(0, |index| index + 1);
+        if let Some((missing, _)) = (next..)
+            .zip(&entries)
+            .find(|(index, it)| it.log_id.index != *index)
+        {
+            let problem = format!("log entry {missing} is missing");
+            return Err(io::Error::new(io::ErrorKind::InvalidData, problem));
         }
+        let apply = move |state: StateStore<M>| {
+            let mut entries = entries.into_iter().map(|entry| (entry, false));
+            while entries.len() > 0 {
+                state.apply_entries(entries.by_ref().take(REPLAY_ENTRIES).collect())?;
+            }
+            Ok(state.applied())
+        };
+        let applied = parts.state.blocking(apply).await?;
+        self.parts = Some(parts);
+        Ok(applied)
     }
 
     /// Makes the folder that of a member of `membership`, with `first` as the next entry of its log.
@@ -128,47 +191,66 @@ impl<M: StateMachine> Restore<M> {
         membership: Membership,
         first: impl FnOnce() -> Payload,
     ) -> Result<Restored, RestoreError> {
-        let Some(parts) = self.parts.take() else {
-            return Err(io::Error::other("the restore has ended").into());
-        };
+        let parts = self.parts.take().ok_or_else(ended)?;
         // Afterwards every store is closed; nothing is written any more.
         let (restored, _locked) = parts.finish(membership, first).await?;
-        identity::end_restore(&self.path)?;
+        if let Some(path) = &self.path {
+            identity::end_restore(path)?;
+        }
         self.finished = true;
         Ok(restored)
     }
 }
 
 impl<M: StateMachine> Parts<M> {
+    fn new(dir: Option<DataDir>, log: LogStore, state: StateStore<M>, node_id: MemberId) -> Self {
+        Self {
+            dir,
+            log,
+            staging: Some(state.stage_snapshot()),
+            state,
+            node_id,
+        }
+    }
+
+    async fn load(&mut self) -> io::Result<()> {
+        let Some(staging) = self.staging.take() else {
+            return Ok(());
+        };
+        let install = move |state: StateStore<M>| {
+            let data = staging.complete()?.data;
+            state.install(&data.meta().clone(), data)
+        };
+        self.state.blocking(install).await
+    }
+
     async fn finish(
         mut self,
         membership: Membership,
         first: impl FnOnce() -> Payload,
-    ) -> Result<(Restored, DataDir), RestoreError> {
-        if membership.get_node(&self.identity.node_id).is_none() {
+    ) -> Result<(Restored, Option<DataDir>), RestoreError> {
+        if membership.get_node(&self.node_id).is_none() {
             return Err(io::Error::new(
                 io::ErrorKind::InvalidInput,
                 "the member to be restored is not among the members",
             )
             .into());
         }
-        let saved = self.staging.manifest().map(|m| m.applied.clone());
-        let saved = saved.unwrap_or_default();
+        self.load().await?;
+        let saved = self.state.applied();
         let term = saved.log_id.as_ref().map_or(0, term_of) + 1;
         let index = saved.log_id.map_or(0, |id| id.index + 1);
-        let applied = with_membership(&saved, log_id(term, index), membership);
         let next = log_id(term, index + 1);
-
-        let state = self.state.clone();
-        let staging = self.staging;
-        let at = applied.clone();
-        tokio::task::spawn_blocking(move || {
-            let data = staging.finish_at(Some(at))?.data;
-            let meta = data.meta().clone();
-            state.install(&meta, data)
-        })
-        .await
-        .map_err(io::Error::other)??;
+        let members = Entry {
+            log_id: log_id(term, index),
+            payload: EntryPayload::Membership(membership),
+        };
+        let settle = move |state: StateStore<M>| {
+            state.apply_entries(vec![(members, false)])?;
+            // The log begins after this state, so a snapshot must hold it.
+            Ok(state.build()?.applied().clone())
+        };
+        let applied = self.state.blocking(settle).await?;
 
         self.log.purge(log_id(term, index)).await?;
         let (done, wait) = TypeConfig::oneshot();
@@ -193,11 +275,10 @@ impl<M: StateMachine> Drop for Restore<M> {
     fn drop(&mut self) {
         // Closes every store first.
         drop(self.parts.take());
-        if self.finished {
-            return;
-        }
-        if let Err(error) = identity::undo_restore(&self.path) {
-            tracing::warn!(%error, path = %self.path.display(), "cannot empty the folder again");
+        if let Some(path) = self.path.as_ref().filter(|_| !self.finished)
+            && let Err(error) = identity::undo_restore(path)
+        {
+            tracing::warn!(%error, path = %path.display(), "cannot empty the folder again");
         }
     }
 }

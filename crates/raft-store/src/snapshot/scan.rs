@@ -40,7 +40,7 @@ impl SnapshotScan {
     /// # Errors
     /// It is not whole, its rows cannot be read, or the disk failed.
     pub fn finish(self) -> io::Result<(SnapshotSummary, StateHash)> {
-        let staged = self.0.finish_at(None)?;
+        let staged = self.0.complete()?;
         Ok((staged.summary, staged.rows))
     }
 }

@@ -138,6 +138,10 @@ impl<M: StateMachine> StateStore<M> {
     /// # Errors
     /// A table is damaged, or cannot be read.
     pub async fn scrub_in_background(&self) -> io::Result<()> {
+        if !self.may_use_threads() {
+            // A simulated disk has no tables.
+            return Ok(());
+        }
         let store = self.clone();
         let mut failure = from_aside::<()>(move |listener| {
             let mut pace = background_pace(|| !listener.is_closed());

@@ -7,7 +7,6 @@
 use std::io;
 use std::sync::Arc;
 
-use super::AppliedState;
 use super::database::Database;
 use super::tables::{self, MachineView};
 use crate::engine::{BatchOp, Volume};
@@ -118,11 +117,11 @@ impl StagedSnapshot {
         if applied.meta() != meta {
             return Err(refused("its rows stand elsewhere than announced"));
         }
-        Ok(self.finish_at(None)?.data)
+        Ok(self.complete()?.data)
     }
 
-    /// The same, with the rows standing at `applied` from now on, if that is given.
-    pub(crate) fn finish_at(self, applied: Option<AppliedState>) -> io::Result<Staged> {
+    /// The same, wherever it stands.
+    pub(crate) fn complete(self) -> io::Result<Staged> {
         let summary = self.verifier.finish()?;
         let told = &summary.manifest.applied;
         let (db, rows) = match (self.target, &summary.content) {
@@ -138,7 +137,7 @@ impl StagedSnapshot {
             }
             _ => return Err(refused("it ended before its first frame")),
         };
-        let applied = applied.unwrap_or_else(|| told.clone());
+        let applied = told.clone();
         let engine = db.engine();
         engine.write(vec![tables::write_applied(&applied)], false)?;
         engine.flush()?;

@@ -299,6 +299,10 @@ impl<M: StateMachine> StateStore<M> {
         &self.shared.transfers
     }
 
+    pub(crate) fn may_use_threads(&self) -> bool {
+        self.shared.volume.may_use_threads()
+    }
+
     pub(crate) fn newest_snapshot(&self) -> Option<SnapshotData> {
         hold(&self.shared.newest).clone()
     }
@@ -448,12 +452,12 @@ impl<M: StateMachine> StateStore<M> {
     }
 
     /// Runs work that may take long off the async threads, if this volume has threads.
-    async fn blocking<T: Send + 'static>(
+    pub(crate) async fn blocking<T: Send + 'static>(
         &self,
         work: impl FnOnce(Self) -> io::Result<T> + Send + 'static,
     ) -> io::Result<T> {
         let store = self.clone();
-        if !self.shared.volume.may_use_threads() {
+        if !self.may_use_threads() {
             return work(store);
         }
         tokio::task::spawn_blocking(move || work(store))

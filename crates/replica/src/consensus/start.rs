@@ -70,6 +70,7 @@ impl Consensus {
             .map_err(|error| StartError::Settings(error.to_string()))?;
         let network = start.network.with_transfers(store.transfers());
         let (acks, handovers) = (network.acks(), network.handovers());
+        let log = Opaque::new(start.log.monitor());
         let raft = Raft::new(
             start.member_id,
             Arc::new(settings),
@@ -92,6 +93,7 @@ impl Consensus {
         Ok(Self {
             raft: Opaque::new(raft),
             store: Opaque::new(store),
+            log,
             acks,
             handovers,
             lease: quiet * 4 / 5,

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::ops::ControlFlow;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -55,9 +56,15 @@ pub struct Checks {
     /// The results for the current state. A state that replaces it gets its own.
     results: Mutex<Arc<Results>>,
     turns: Arc<Turns>,
+    is_disabled: AtomicBool,
 }
 
 impl Checks {
+    /// Starts no more checks. A restore that replays a log has no use for their results.
+    pub fn disable(&self) {
+        self.is_disabled.store(true, Ordering::Relaxed);
+    }
+
     /// Takes a view of the state right after the entry just committed, and hashes it on another thread: slowly in the
     /// background; otherwise at full speed, and with a check of the invariants. That loads the whole state once more, so
     /// these take turns.
@@ -67,6 +74,9 @@ impl Checks {
         in_background: bool,
         commit: &mut Commit<'_>,
     ) -> io::Result<()> {
+        if self.is_disabled.load(Ordering::Relaxed) {
+            return Ok(());
+        }
         let digest = commit.digest();
         // A weak reference ends the scan early when the state is closed or replaced.
         let results = Arc::downgrade(&*self.results.lock());

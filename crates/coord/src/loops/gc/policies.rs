@@ -16,15 +16,26 @@ use crate::settings::Settings;
 pub(crate) struct GcPolicies<'a> {
     scope: &'a Scope,
     settings: Arc<Settings>,
+    /// How far back the backup promises files. No tolerance is shorter.
+    backup_ms: u64,
     /// A cache, because segments are many and collections few.
     known: BTreeMap<CollectionId, GcPolicy>,
 }
 
 impl<'a> GcPolicies<'a> {
     pub(crate) fn new(coordinator: &Coordinator, scope: &'a Scope) -> Self {
+        let settings = coordinator.settings();
+        let is_promised = settings.snapshot.interval().is_some() && coordinator.objects().is_some();
+        // A leader that has not read the promise yet keeps everything.
+        let since_ms = scope.backup.borrow().files_since_ms.unwrap_or(0);
         Self {
             scope,
-            settings: coordinator.settings(),
+            settings,
+            backup_ms: if is_promised {
+                coordinator.node().clocks_ms().saturating_sub(since_ms)
+            } else {
+                0
+            },
             known: BTreeMap::new(),
         }
     }
@@ -36,7 +47,7 @@ impl<'a> GcPolicies<'a> {
         *self.known.entry(collection).or_insert_with(|| {
             let policy = self.settings.policy.plan.of(state, collection).gc;
             GcPolicy {
-                drop_tolerance_ms: surely(policy.drop_tolerance_ms),
+                drop_tolerance_ms: surely(policy.drop_tolerance_ms.max(self.backup_ms)),
                 condemn_grace_ms: surely(policy.condemn_grace_ms),
             }
         })

@@ -1,23 +1,35 @@
-//! `quorate snapshot restore`: makes one member of a new cluster from a snapshot file, without any server.
+//! `quorate snapshot restore`: makes one member of a new cluster from a backup, without any server.
 
 use std::path::PathBuf;
 
-use quorate_coord::backup::{self, InitialMember};
+use quorate_coord::backup::{
+    self, Backups, Destination, InitialMember, Position, RestorePlan, RestorePoint, RestoreSource,
+    RestoreStep, SnapshotFolder, Until,
+};
+use quorate_objects::ObjectStoreConfig;
+use quorate_runtime::stderr::tell;
 use serde::Serialize;
 
-use super::{at_ms, existing};
+use super::existing;
 use crate::answer::{CommandAnswer, format_pairs};
 use crate::cmd::progress::Progress;
 use crate::error::CliError;
 
-const ROLLED_BACK: &str = "Everything after the snapshot is rolled back:
+const ROLLED_BACK: &str = "Everything after that state is rolled back:
   - later rows, collections, keys and tokens are lost
   - deleted rows and keys, dropped collections and revoked tokens come back";
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
-    /// The snapshot file: a path, file:///path or s3://bucket/key
+    /// The cluster's quorate.snapshot.target, or one snapshot file: a path, file:///path or s3://bucket/key
+    #[arg(value_name = "TARGET|FILE")]
     file: String,
+    /// Restore the state at this log index, or at a time such as 2026-05-01T14:30:00Z, instead of the latest one
+    #[arg(long, value_name = "TIME|INDEX", value_parser = parse_until)]
+    until: Option<Until>,
+    /// The cluster to restore, if the target has the backups of several
+    #[arg(long, value_name = "ID")]
+    cluster: Option<String>,
     /// Data folder to make for the replica: empty, or not there yet
     #[arg(long, value_name = "DIR")]
     data_dir: PathBuf,
@@ -34,7 +46,7 @@ pub(crate) struct Args {
         value_parser = parse_member
     )]
     initial_cluster: Vec<InitialMember>,
-    /// Any text, the same for every replica. It keeps two clusters apart that are restored from one file to the same
+    /// Any text, the same for every replica. It keeps two clusters apart that are restored from one state to the same
     /// addresses
     #[arg(long, default_value = "", hide_default_value = true)]
     token: String,
@@ -61,6 +73,17 @@ fn parse_member(text: &str) -> Result<InitialMember, String> {
     })
 }
 
+fn parse_until(text: &str) -> Result<Until, String> {
+    if let Ok(index) = text.parse() {
+        return Ok(Until::Index(index));
+    }
+    let time = chrono::DateTime::parse_from_rfc3339(text).ok();
+    let ms = time.and_then(|time| u64::try_from(time.timestamp_millis()).ok());
+    ms.map(Until::Time).ok_or_else(|| {
+        "write a log index, or a time with its zone, such as 2026-05-01T14:30:00Z or 2026-05-01T16:30:00+02:00".to_owned()
+    })
+}
+
 #[derive(Debug, Serialize)]
 struct Restored {
     cluster_id: String,
@@ -72,53 +95,183 @@ struct Restored {
     snapshot_index: u64,
     snapshot_cluster_id: String,
     snapshot_created_ms: u64,
+    /// The restored state: the snapshot's, unless the log was replayed.
+    index: u64,
+    time_ms: u64,
 }
 
-pub(super) async fn run(args: Args) -> Result<CommandAnswer, CliError> {
+/// What was restored, and from which snapshot.
+struct Outcome {
+    plan: RestorePlan,
+    source: RestoreSource,
+    snapshot: Position,
+    /// The latest state at the target; `None` for a file.
+    latest: Option<Position>,
+}
+
+impl Args {
+    fn plan(&self, source: &RestoreSource) -> Result<RestorePlan, CliError> {
+        backup::plan(
+            source,
+            &self.initial_cluster,
+            &self.name,
+            &self.token,
+            self.drill,
+        )
+        .map_err(|error| CliError::usage(error.to_string()))
+    }
+}
+
+/// The backups at the place that the arguments name; `None` if they name a file.
+async fn target(args: &Args) -> Result<Option<(SnapshotFolder, Backups)>, CliError> {
+    let config = ObjectStoreConfig::from_url(&args.file);
+    let has_choice = args.until.is_some() || args.cluster.is_some();
+    match config.folder() {
+        Some(path) if path.is_file() && has_choice => {
+            return Err(CliError::usage(
+                "--until and --cluster need the backup target; name the directory of this file",
+            ));
+        }
+        Some(path) if !path.is_dir() => return Ok(None),
+        _ => {}
+    }
+    let is_target = has_choice
+        || config.folder().is_some()
+        || config.is_whole_bucket()
+        || args.file.ends_with('/');
+    let folder = SnapshotFolder::from_config(&config)?;
+    match Backups::list(&folder).await {
+        Ok(backups) if is_target || !backups.0.is_empty() => Ok(Some((folder, backups))),
+        Err(error) if is_target => Err(error.into()),
+        // A key in a bucket may be readable by a user who may not list.
+        _ => Ok(None),
+    }
+}
+
+async fn from_target(
+    args: &Args,
+    folder: &SnapshotFolder,
+    backups: &Backups,
+) -> Result<Outcome, CliError> {
+    let found = RestorePoint::find(folder, backups, args.cluster.as_deref(), args.until).await;
+    let point = found.map_err(CliError::failed)?;
+    let plan = args.plan(&point.source)?;
+    let others = backups
+        .0
+        .keys()
+        .filter(|id| **id != point.source.cluster_id && args.cluster.is_none());
+    for other in others {
+        tell!(
+            "warning: the target also has a backup of cluster {other}; `--cluster {other}` restores that one"
+        );
+    }
+    let mut progress = (
+        RestoreStep::Snapshot,
+        Some(Progress::new("restoring", "bytes")),
+    );
+    let each = |step, done, total| {
+        if step != progress.0 {
+            progress = (step, None);
+        }
+        progress
+            .1
+            .get_or_insert_with(|| Progress::new("replaying", "entries"))
+            .at(done, total);
+    };
+    let replayed = point
+        .restore(&plan, Destination::Directory(&args.data_dir), each)
+        .await;
+    drop(progress);
+    let replayed = replayed.map_err(CliError::failed)?;
+    for problem in &replayed.skipped {
+        tell!("warning: an older snapshot was used in place of {problem}");
+    }
+    Ok(Outcome {
+        plan,
+        source: point.source,
+        snapshot: (&replayed.snapshot).into(),
+        latest: Some(point.latest),
+    })
+}
+
+async fn from_file(args: &Args) -> Result<Outcome, CliError> {
     let file = existing(&args.file)?;
     let mut progress = Progress::new("verifying", "bytes");
     let (summary, last) = file.verify(|done, total| progress.at(done, total)).await?;
     drop(progress);
-    let (members, drill) = (&args.initial_cluster, args.drill);
-    let plan = backup::plan(&summary, members, &args.name, &args.token, drill)
-        .map_err(|error| CliError::usage(error.to_string()))?;
+    let source = RestoreSource::from(&summary);
+    let plan = args.plan(&source)?;
     let mut progress = Progress::new("restoring", "bytes");
-    backup::restore(&file, &last, &plan, &args.data_dir, |done, total| {
-        progress.at(done, total);
+    let restored = backup::restore(&file, &last, &plan, &args.data_dir, |done, total| {
+        progress.at(done, total)
+    });
+    restored.await.map_err(CliError::failed)?;
+    Ok(Outcome {
+        plan,
+        snapshot: source.position,
+        source,
+        latest: None,
     })
-    .await
-    .map_err(CliError::failed)?;
-    drop(progress);
-    let manifest = summary.manifest;
+}
+
+pub(super) async fn run(args: Args) -> Result<CommandAnswer, CliError> {
+    let Outcome {
+        plan,
+        source,
+        snapshot,
+        latest,
+    } = match target(&args).await? {
+        Some((folder, backups)) => from_target(&args, &folder, &backups).await?,
+        None => from_file(&args).await?,
+    };
+    let (state, drill) = (source.position, args.drill);
     let view = Restored {
         cluster_id: plan.cluster_id,
         node_id: plan.node_id.0,
         data_dir: args.data_dir.display().to_string(),
         members: args.initial_cluster.len(),
         drill,
-        snapshot_index: manifest.applied.index().unwrap_or(0),
-        snapshot_created_ms: manifest.created_ms,
-        snapshot_cluster_id: manifest.cluster_id,
+        snapshot_index: snapshot.index,
+        snapshot_created_ms: snapshot.ms,
+        snapshot_cluster_id: source.cluster_id,
+        index: state.index,
+        time_ms: state.ms,
     };
-    let facts = format_pairs([
+    let mut facts = vec![
         ("cluster", view.cluster_id.clone()),
         ("node", format!("{} of {}", view.node_id, view.members)),
-        ("folder", view.data_dir.clone()),
-        ("snapshot taken", at_ms(view.snapshot_created_ms)),
-        ("log index", view.snapshot_index.to_string()),
-    ]);
+        ("directory", view.data_dir.clone()),
+        ("snapshot taken", snapshot.to_string()),
+    ];
+    let mut same_state = String::new();
+    if let Some(latest) = latest {
+        facts.push(("replayed until", state.to_string()));
+        if latest.index > state.index {
+            facts.push((
+                "left out",
+                format!("{} log entries, until {latest}", latest.index - state.index),
+            ));
+        }
+        if view.members > 1 {
+            same_state = format!(
+                "Every member must show the same cluster. If the target may change meanwhile, give the others `--cluster {} --until {}`.\n",
+                view.snapshot_cluster_id, state.index
+            );
+        }
+    }
+    let facts = format_pairs(facts);
     let old = &view.snapshot_cluster_id;
     let objects = match drill {
         true => format!(
             "This is a drill: the object store stays that of cluster {old}. When you are done, delete the folder."
         ),
         false => format!(
-            "Nothing is deleted from the object store until this cluster takes it over. When cluster {old} is gone for \
-             good: quorate gc adopt --from {old}"
+            "Nothing is deleted from the object store until this cluster takes it over. When cluster {old} is permanently \
+             gone: quorate gc adopt --from {old}"
         ),
     };
     let text = format!(
-        "{facts}\n\n{ROLLED_BACK}\n\nStart `quorate server` with this folder once the other members have theirs; there \
+        "{facts}\n\n{ROLLED_BACK}\n\n{same_state}Start `quorate server` with this folder once the other members have theirs; there \
          is no `quorate init`. Then run `quorate check --objects`.\n{objects}"
     );
     CommandAnswer::new(&view, text)

@@ -108,21 +108,21 @@ pub(super) static KEYS: &[Key] = &[
         AfterRestart,
         Maybe(Time(S)),
         snapshot.schedule,
-        "time between two snapshots the leader saves; without it none are saved"
+        "time between two snapshots that the leader saves to quorate.snapshot.target; 4h if not set"
     ),
     key!(
         "quorate.snapshot.target",
         AfterRestart,
         Text,
         snapshot.target,
-        "where the leader saves snapshots: a folder that all replicas share, or s3://bucket/prefix, reached as quorate.objectStore is"
+        "where the leader saves snapshots and archives the log: a directory that all replicas share, or s3://bucket/prefix with the settings of quorate.objectStore; without it there are no backups"
     ),
     key!(
         "quorate.snapshot.keep",
         AtOnce,
         count(1..=1_000_000),
         snapshot.keep,
-        "how many of these snapshots are kept; older ones of this cluster are deleted"
+        "how many of these snapshots are kept; older ones of this cluster are deleted, with the log that follows them"
     ),
     key!(
         "quorate.snapshot.transferRate",

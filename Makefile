@@ -37,7 +37,7 @@ DURATION ?= 10m
 FIGURES ?= $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/quorate/cost.json
 
 .DEFAULT_GOAL := help
-.PHONY: help setup build quorate replica lab program programs demo demo-selftest up soak sim dist dist-test test test-slow test-ci test-all lint-replica docs test-store cluster-test alerts-test browser-test test-faults faults-setup jepsen jepsen-smoke jepsen-selftest jepsen-compare jepsen-calm jepsen-setup etcd-diff etcd-selftest etcd-replay etcdctl-test etcd-clients-test kubernetes-test milvus-test check-wire descriptors bench-api bench-capacity bench-compaction bench-cost bench-etcd bench-milvus bench-scale bench-store fmt lint clean-data datacoord-replay
+.PHONY: help setup build quorate replica lab program programs demo demo-selftest up soak sim dist dist-test test test-slow test-ci test-all lint-replica docs test-store cluster-test alerts-test browser-test test-faults faults-setup jepsen jepsen-smoke jepsen-selftest jepsen-compare jepsen-calm jepsen-setup etcd-diff etcd-selftest etcd-replay etcdctl-test etcd-clients-test kubernetes-test milvus-test check-wire descriptors bench-api bench-backup bench-capacity bench-compaction bench-cost bench-etcd bench-milvus bench-scale bench-store fmt lint clean-data datacoord-replay
 
 help: ## list the targets
 	@echo "make TARGET, where TARGET is one of"
@@ -57,7 +57,7 @@ replica: setup ## the same without the reference data node, ingest, search and d
 
 # The same with soak and benchmarks, which have their own binary.
 lab: setup
-	scripts/release.sh --bin quorate --bin quorate-lab
+	scripts/release.sh --bin quorate --bin quorate-lab --bin quorate-s3
 
 # quorate, built with PROFILE. Unless an optimized one is there, target/release/quorate links to it: the manual puts
 # that directory on the PATH.
@@ -187,6 +187,9 @@ descriptors: programs ## write the protocol's descriptor set to OUT=file
 
 bench-api: lab ## measure calls a second and their latency against three replicas
 	@$(LAB) bench api
+
+bench-backup: lab ## measure what continuous backup costs, its replay, and check --objects
+	@$(LAB) bench backup
 
 bench-capacity: lab ## measure daily work with 10,000 channels and 1,000 data nodes: OPTIONS="--channels 1000 --nodes 100"
 	@$(LAB) bench capacity $(OPTIONS)

@@ -42,7 +42,7 @@ pub struct Setup {
     pub hosts: Option<Arc<Network>>,
     /// The library that moves the replicas' wall clocks; none leaves their clocks alone.
     pub clocks: Option<PathBuf>,
-    /// Environment variables of the replicas; used only with `hosts`.
+    /// Environment variables of the replicas.
     pub variables: Vec<(String, String)>,
     /// Folder for the replicas' logs; by default the one with their data folders.
     pub logs: Option<PathBuf>,

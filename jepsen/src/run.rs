@@ -1,6 +1,7 @@
 //! Uses and breaks a cluster on its own hosts for some minutes, then judges it.
 
 mod choice;
+mod lost_disks;
 mod page;
 mod picture;
 mod round;
@@ -55,8 +56,11 @@ pub struct Args {
     #[arg(long)]
     seed: Option<u64>,
     /// Only these faults, in this order
-    #[arg(long, value_delimiter = ',', value_name = "NAME,…")]
-    nemeses: Vec<Kind>,
+    #[arg(long, value_delimiter = ',', value_name = "NAME,…", value_parser = nemesis)]
+    nemeses: Vec<Nemesis>,
+    /// A Parquet file whose rows must survive the loss of all disks
+    #[arg(long, value_name = "FILE", default_value = "tests/data/sample.parquet")]
+    sample: PathBuf,
     /// Make the first faults together, one of each area at a time, and shorter ones, not each one alone
     #[arg(long)]
     together: bool,
@@ -72,6 +76,24 @@ pub struct Args {
     other: Option<PathBuf>,
     #[command(flatten)]
     programs: ProgramArgs,
+}
+
+/// A fault on the command line.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Nemesis {
+    /// One that the cluster survives.
+    Round(Kind),
+    LostDisks,
+}
+
+fn nemesis(name: &str) -> Result<Nemesis, String> {
+    match name {
+        lost_disks::NAME => Ok(Nemesis::LostDisks),
+        _ => name
+            .parse()
+            .map(Nemesis::Round)
+            .map_err(|known| format!("{known}, {}", lost_disks::NAME)),
+    }
 }
 
 /// Parses `90`, `90s` or `10m`.
@@ -134,8 +156,25 @@ async fn all(
     folder: &Path,
     logs: &Path,
 ) -> Result<bool> {
+    if args.nemeses.is_empty() || args.nemeses.contains(&Nemesis::LostDisks) {
+        match lost_disks::run(programs, &args.sample, seed, folder, logs).await {
+            Ok(shown) => println!("{shown}"),
+            Err(error) => {
+                println!("FAILED: {}: {error:#}; seed {seed}", lost_disks::NAME);
+                return Ok(false);
+            }
+        }
+        if args.nemeses == [Nemesis::LostDisks] {
+            println!("PASSED; seed {seed}");
+            return Ok(true);
+        }
+    }
     let mut rng = StdRng::seed_from_u64(seed);
-    let mut kinds = args.nemeses.clone();
+    let named = args.nemeses.iter().filter_map(|nemesis| match nemesis {
+        Nemesis::Round(kind) => Some(*kind),
+        Nemesis::LostDisks => None,
+    });
+    let mut kinds: Vec<Kind> = named.collect();
     if kinds.is_empty() {
         kinds = Kind::ALL.to_vec();
         kinds.shuffle(&mut rng);

@@ -14,13 +14,14 @@ from contextlib import ExitStack
 
 from faults import FAULTS, measure
 from kubeadm import objections
+from lost_disks import lose_disks
 from move import move
 from outcome import run
 from steps import session
 from stores import Etcd, Quorate
 from system import AtWork, System
 
-PARTS = ["steps", "kubeadm", "move", "faults"]
+PARTS = ["steps", "kubeadm", "move", "lost-disks", "faults"]
 
 
 def compare_steps(quorate, etcd, options):
@@ -107,7 +108,10 @@ def run_parts(options, folder):
     if "move" in options.only:
         print("moving a Kubernetes from an etcd to Quorate, and back", flush=True)
         yield from move(options, folder)
-    if set(options.only) == {"move"}:
+    if "lost-disks" in options.only:
+        print("restoring the replicas under Kubernetes after the loss of every disk", flush=True)
+        yield from lose_disks(options, folder)
+    if set(options.only) <= {"move", "lost-disks"}:
         return
     with ExitStack() as running:
         print("starting a Kubernetes on Quorate, and one on etcd", flush=True)

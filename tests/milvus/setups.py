@@ -45,6 +45,14 @@ SETUPS = {
         "a Milvus that moves to Quorate as its DataCoord and back", Quorate, STANDALONE, False, MANY_SEGMENTS
     ),
     "backup": Setup("Milvus with Quorate as its DataCoord, who restores a backup", Quorate, STANDALONE, True, FOLLOW),
+    "lost-disks": Setup(
+        "Milvus with Quorate as its DataCoord, which loses every disk",
+        Quorate,
+        STANDALONE,
+        True,
+        {**FOLLOW, **SHORT_SESSIONS},
+    ),
+    "lost-disks-store": Setup("Milvus on Quorate, which loses every disk", Quorate, STANDALONE, False, SHORT_SESSIONS),
     "etcd": Setup("Milvus on etcd", Etcd, STANDALONE, False, {}),
     "datacoords": Setup(
         "a cluster of Milvus with its own two DataCoords",

@@ -13,6 +13,7 @@ import sys
 
 from backup import back_up_and_restore
 from faults import OF_DATA_NODE, OF_DATACOORD, of_leader
+from lost_disks import lose_disks
 from objects import Bucket
 from outcome import run as run_test
 from reference import answers
@@ -30,6 +31,8 @@ TAKEOVERS = ["takeover", "takeover-standalone"]
 # Each is a user's steps on the setup of this name, or faults under it.
 PARTS = ["store", "standalone", "cluster", *TAKEOVERS, "backup"]
 PARTS += [name + S3 for name in ("standalone", "cluster", "takeover", "backup")]
+LOST_DISKS = ["lost-disks", "lost-disks-store"]
+PARTS += [name + S3 for name in LOST_DISKS]
 PARTS += ["store-faults", "standalone-faults", "cluster-faults"]
 # Steps that run only when they are asked for. They show that the recorded answers are right.
 MORE_PARTS = ["etcd", "etcd" + S3, "datacoords"]
@@ -140,6 +143,7 @@ def datacoord_problems(name, result):
 def run_parts(options, folder):
     """Yields what is wrong with each part."""
     uses = {**dict.fromkeys(TAKEOVERS, move_and_return), "backup": back_up_and_restore}
+    uses.update(dict.fromkeys(LOST_DISKS, lose_disks))
     for name in PARTS + MORE_PARTS:
         setup = name.removesuffix(S3)
         if name in options.only and setup in SETUPS:

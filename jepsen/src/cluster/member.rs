@@ -92,8 +92,7 @@ impl Member {
         let (host, mut variables, address, port) = match &setup.hosts {
             Some(hosts) => {
                 let number = number + 1;
-                let mut variables = clock.as_ref().map(Clock::variables).unwrap_or_default();
-                variables.extend(setup.variables.iter().cloned());
+                let variables = clock.as_ref().map(Clock::variables).unwrap_or_default();
                 let (host, address) = (hosts.on(number), hosts.address(number));
                 (host, variables, address, BASE_PORT)
             }
@@ -103,6 +102,7 @@ impl Member {
             }
         };
         let at = |offset: u16| format!("{address}:{}", port + offset);
+        variables.extend(setup.variables.iter().cloned());
         // Earlier releases ignore a variable that they do not know.
         variables.push(("QUORATE_LISTEN_ETCD".to_owned(), at(3)));
         Ok(Self {

@@ -1,6 +1,7 @@
 //! Measurements of a cluster of real processes, started for it, or of the work of one node.
 
 pub mod api;
+pub mod backup;
 mod callers;
 pub mod capacity;
 mod collection;

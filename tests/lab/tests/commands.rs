@@ -7,6 +7,7 @@ use std::process::Command;
 const COMMANDS: &[&str] = &[
     "soak",
     "bench api",
+    "bench backup",
     "bench capacity",
     "bench compaction",
     "bench cost",

@@ -18,7 +18,7 @@ use serde::Serialize;
 use tokio::time::Instant;
 
 use super::median;
-use fill::Filler;
+pub(super) use fill::Filler;
 use writes::Writers;
 
 const REPLICAS: usize = 3;

@@ -1,6 +1,7 @@
 //! `quorate-lab bench`: measures a cluster of real processes, started for it, or the work of one node.
 
 mod api;
+mod backup;
 mod capacity;
 mod compaction;
 mod cost;
@@ -16,6 +17,8 @@ use quorate::answer::CommandAnswer;
 pub(crate) enum Command {
     /// Calls per second and their latency: AssignSegmentID, AllocTimestamp and GetSegmentInfo, the last also at all replicas
     Api(api::Args),
+    /// What continuous backup costs, how fast it is replayed, and how long `check --objects` takes
+    Backup(backup::Args),
     /// What a cluster with many channels, data nodes and segments needs for its daily work
     Capacity(capacity::Args),
     /// Throughput of merging segments, compared with copying the same Parquet files
@@ -35,6 +38,7 @@ pub(crate) enum Command {
 pub(crate) async fn run(command: Command) -> Result<CommandAnswer, CliError> {
     match command {
         Command::Api(args) => api::run(args).await,
+        Command::Backup(args) => backup::run(&args).await,
         Command::Capacity(args) => capacity::run(args).await,
         Command::Compaction(args) => compaction::run(&args).await,
         Command::Cost(args) => cost::run(args).await,

@@ -92,7 +92,7 @@ impl Target {
     }
 
     /// Lets `clients` clients make calls for `time`.
-    pub(super) async fn measure(
+    pub(in crate::bench) async fn measure(
         &self,
         call: Call,
         clients: usize,

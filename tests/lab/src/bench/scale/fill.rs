@@ -20,7 +20,7 @@ const FIELDS_MIN: usize = 7;
 const FIELDS_MAX: usize = 17;
 
 /// Fills a cluster with segments.
-pub(super) struct Filler {
+pub(in crate::bench) struct Filler {
     clients: Vec<Client>,
     collections: Vec<Arc<Collection>>,
     filled: usize,
@@ -28,7 +28,7 @@ pub(super) struct Filler {
 
 impl Filler {
     /// Creates the collections, in a cluster that has `filled` segments already.
-    pub(super) async fn new(clients: Vec<Client>, filled: usize) -> Result<Self> {
+    pub(in crate::bench) async fn new(clients: Vec<Client>, filled: usize) -> Result<Self> {
         let mut collections = Vec::new();
         for number in 0..COLLECTIONS {
             let fields = FIELDS_MIN + number % (FIELDS_MAX - FIELDS_MIN + 1);
@@ -45,7 +45,7 @@ impl Filler {
     }
 
     /// Fills up to this many segments, and waits until all of them are flushed.
-    pub(super) async fn fill(&mut self, segments: usize) -> Result<()> {
+    pub(in crate::bench) async fn fill(&mut self, segments: usize) -> Result<()> {
         let before = self.filled;
         let groups = group_sizes(before, segments).into_iter().enumerate();
         let groups = groups.map(|(number, count)| (self.place(before / OPENED + number), count));

@@ -24,15 +24,15 @@ def back_up(store, objects):
     )
 
 
-def lose_disks(store, milvus):
+def lose_disks(store, milvus, deletes=True):
     """Returns what is wrong."""
     back_up(store, milvus.objects)
-    with Writers(everything=True) as writers:
+    with Writers(everything=True, deletes=deletes) as writers:
         keys = writers.keys
         for _ in range(2):
             time.sleep(10)
             kill_leader(store)
-        until(lambda: writers.flushes > 2 and writers.compactions and keys.deleted)
+        until(lambda: writers.flushes > 2 and writers.compactions and (keys.deleted or not deletes))
         promised = list(keys.inserted), set(keys.deleted)
         time.sleep(PROMISE)
         writers.ended.set()

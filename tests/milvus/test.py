@@ -143,7 +143,8 @@ def datacoord_problems(name, result):
 def run_parts(options, folder):
     """Yields what is wrong with each part."""
     uses = {**dict.fromkeys(TAKEOVERS, move_and_return), "backup": back_up_and_restore}
-    uses.update(dict.fromkeys(LOST_DISKS, lose_disks))
+    # Milvus's own DataCoord brings deleted rows back when it is killed during compactions, also without any restore.
+    uses.update({"lost-disks": lose_disks, "lost-disks-store": lambda *both: lose_disks(*both, deletes=False)})
     for name in PARTS + MORE_PARTS:
         setup = name.removesuffix(S3)
         if name in options.only and setup in SETUPS:

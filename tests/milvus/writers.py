@@ -33,7 +33,7 @@ def collection(name):
 class Writers:
     """One inserts rows, one counts them, one changes metadata. With `everything`, others delete, flush and compact."""
 
-    def __init__(self, everything):
+    def __init__(self, everything, deletes=True):
         self.rows = collection("rows")
         self.rows.create_index("v", {"index_type": "FLAT", "metric_type": "L2", "params": {}})
         self.rows.load()
@@ -49,7 +49,7 @@ class Writers:
         self.ended = threading.Event()
         works = [self.insert, self.count, self.change]
         if everything:
-            works += [self.delete, self.flush, self.compact]
+            works += [self.flush, self.compact] + [self.delete] * deletes
         self.threads = [threading.Thread(target=self.repeat, args=(work,), daemon=True) for work in works]
 
     def __enter__(self):

@@ -28,8 +28,8 @@ use crate::types::{
 };
 use crate::{MemDisk, OpenError, Options};
 
-/// Entries that a replay applies in one write.
-const REPLAY_ENTRIES: usize = 128;
+/// Bytes of entries after which a replay writes. Larger writes spend their time on page faults and cache misses.
+const REPLAY_BYTES: usize = 128 << 10;
 
 /// Why a member cannot be restored.
 #[derive(Debug, thiserror::Error)]
@@ -159,9 +159,16 @@ impl<M: StateMachine> Restore<M> {
             return Err(io::Error::new(io::ErrorKind::InvalidData, problem));
         }
         let apply = move |state: StateStore<M>| {
-            let mut entries = entries.into_iter().map(|entry| (entry, false));
-            while entries.len() > 0 {
-                state.apply_entries(entries.by_ref().take(REPLAY_ENTRIES).collect())?;
+            let (mut batch, mut bytes, last) = (Vec::new(), 0, entries.len());
+            for (count, entry) in (1..).zip(entries) {
+                if let EntryPayload::Normal(payload) = &entry.payload {
+                    bytes += payload.0.len();
+                }
+                batch.push((entry, false));
+                if bytes >= REPLAY_BYTES || count == last {
+                    state.apply_entries(std::mem::take(&mut batch))?;
+                    bytes = 0;
+                }
             }
             Ok(state.applied())
         };

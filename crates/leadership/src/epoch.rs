@@ -58,6 +58,7 @@ impl Epoch {
             };
             accept(proposer.propose_essential(jump).await?)?;
         }
+        restore::wait_for_wall_clock(node, bound).await;
         let clocks = node.clocks().clone();
         let clock =
             TimestampAllocator::new(term, clocks, bound, settings.clock_window, proposer.clone());

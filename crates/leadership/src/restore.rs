@@ -7,7 +7,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use quorate_meta::command::Command;
 use quorate_meta::model::restore::ORIGIN_TICKET;
-use quorate_meta::pb;
+use quorate_meta::{Ts, pb};
 
 use crate::epoch::Epoch;
 use crate::error::Result;
@@ -17,6 +17,8 @@ use crate::node::Node;
 const ORIGIN_MS: u64 = 1_735_689_600_000;
 /// A clock that is centuries ahead must not move ids into Milvus's range.
 const ELAPSED_MS_MAX: u64 = 1 << 43;
+/// A backup's time can be seconds ahead of the clock. If it is further ahead, the clock is wrong.
+const WAIT_MAX: Duration = Duration::from_secs(10);
 
 /// How fast a counter may grow, and what is skipped if it is ahead of the time anyway.
 struct Counter {
@@ -45,6 +47,16 @@ impl Counter {
             0 => self.fallback,
             missing => missing,
         }
+    }
+}
+
+/// Waits until the wall clock has reached `bound`, the time of the restored state. Otherwise all clusters that are
+/// restored right after one backup would start at that time, and allocate the same numbers.
+pub(crate) async fn wait_for_wall_clock(node: &Node, bound: Ts) {
+    let ahead = Duration::from_millis(bound.ms().saturating_sub(node.clocks().now_ms()));
+    let is_pending = node.state().pending_restore().is_some();
+    if is_pending && ahead <= WAIT_MAX {
+        tokio::time::sleep(ahead).await;
     }
 }
 

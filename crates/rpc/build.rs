@@ -25,6 +25,8 @@ const FILES: &[&str] = &[
     "quorate/meta/v1/meta.proto",
     "quorate/handoff/v1/handoff.proto",
     "quorate/admin/v1/admin.proto",
+    "quorate/keys/v1/keys.proto",
+    "quorate/doctor/v1/doctor.proto",
     "quorate/peer/v1/peer.proto",
     "quorate/peer/v1/relay.proto",
     "etcd/kv.proto",
@@ -111,6 +113,9 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
             ".quorate.log.v1.etcd",
             "::quorate_etcd::pb::quorate::log::v1::etcd",
         )
+        // The command line prints these as they are.
+        .type_attribute(".quorate.keys", "#[derive(serde::Serialize)]")
+        .type_attribute(".quorate.doctor", "#[derive(serde::Serialize)]")
         .bytes(".quorate.peer")
         .bytes(".quorate.admin.v1.SaveSnapshotResponse")
         .bytes(".v3lockpb")

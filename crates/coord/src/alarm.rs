@@ -44,6 +44,8 @@ pub enum Alarm {
     AddressChanged,
     /// Settings that were reloaded are wrong.
     Settings,
+    /// The replicas have different values for a setting that should be equal.
+    SettingsDiffer,
     /// This cluster is to be the DataCoord of a Milvus, and something is in the way.
     Milvus,
     /// None of Milvus's data nodes can take a channel.
@@ -58,7 +60,7 @@ pub enum Alarm {
 
 impl Alarm {
     /// All alarms.
-    pub const ALL: [Self; 22] = [
+    pub const ALL: [Self; 23] = [
         Self::DiskLow,
         Self::DiskSlow,
         Self::ReadOnly,
@@ -76,6 +78,7 @@ impl Alarm {
         Self::Certificate,
         Self::AddressChanged,
         Self::Settings,
+        Self::SettingsDiffer,
         Self::Milvus,
         Self::ChannelStuck,
         Self::NoTimeTicks,
@@ -96,6 +99,7 @@ impl Alarm {
                 | Self::SlowDataNodes
                 | Self::SlowObjectStore
                 | Self::Clock
+                | Self::SettingsDiffer
                 | Self::Milvus
                 | Self::ChannelStuck
                 | Self::NoTimeTicks
@@ -120,6 +124,7 @@ impl Alarm {
             Self::Certificate => "certificate",
             Self::AddressChanged => "address-changed",
             Self::Settings => "settings",
+            Self::SettingsDiffer => "settings-differ",
             Self::Milvus => "milvus",
             Self::ChannelStuck => "channel-stuck",
             Self::NoTimeTicks => "no-time-ticks",

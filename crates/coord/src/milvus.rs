@@ -7,9 +7,11 @@
 //! - `root_coord.rs`: what only RootCoord knows: timestamps and collections.
 //! - `stuck.rs`: alarms for work that is stuck on Milvus's nodes.
 //! - `migrate.rs`: takes over the metadata of Milvus's own DataCoord, and rolls that back.
+//! - `doctor.rs`: checks the metadata of any Milvus. It reads the keys like a takeover, through `stored.rs`.
 
 mod calls;
 pub(crate) mod deltalogs;
+pub mod doctor;
 mod from_keys;
 pub(crate) mod import;
 mod index_nodes;
@@ -28,6 +30,7 @@ pub(crate) mod root_coord;
 pub(crate) mod session;
 mod settings;
 mod store;
+mod stored;
 pub(crate) mod stuck;
 mod to_keys;
 

@@ -1,10 +1,11 @@
 //! Compares the metadata with the object store: finds missing and truncated files of live segments
 //! (`docs/rules.md` §10.15).
 
-use std::collections::{BTreeMap, BTreeSet};
+mod file;
+
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use futures::{StreamExt, TryStreamExt, stream};
 use parking_lot::Mutex;
 use quorate_meta::{RejectReason, SegmentId};
 use quorate_objects::LogPath;
@@ -18,11 +19,11 @@ use crate::error::{CoordError, Result};
 use crate::leader::Scope;
 use crate::wire::path_of;
 
+pub(crate) use file::{ExpectedFile, ExpectedSize, FileState, PARALLEL, examine_files};
+
 /// A page ends after this many segments, or with the one that reaches this many files.
 const PAGE_SEGMENTS: usize = 256;
 const PAGE_FILES: usize = 2000;
-/// Requests to the object store at a time.
-const PARALLEL: usize = 32;
 /// Most damaged segments that a leader remembers.
 const DAMAGED_MAX: usize = 10_000;
 
@@ -77,28 +78,6 @@ impl ObjectFindings {
                 true => drop(damaged.insert(SegmentId(segment.segment_id), segment.clone())),
                 false => self.is_complete.store(false, Ordering::Relaxed),
             }
-        }
-    }
-}
-
-/// A file that the metadata names.
-#[derive(Clone, Debug, PartialEq, Eq)]
-struct ExpectedFile {
-    path: String,
-    /// With fewer bytes it is truncated.
-    bytes_min: u64,
-    /// The name of its index; `None`: it is a binlog.
-    index: Option<String>,
-}
-
-impl ExpectedFile {
-    fn problem(&self, size: Option<u64>) -> Option<String> {
-        match size {
-            None => Some(format!("{} is missing from the object store", self.path)),
-            Some(bytes) if bytes < self.bytes_min => {
-                Some(format!("{} is truncated to {bytes} bytes", self.path))
-            }
-            Some(_) => None,
         }
     }
 }
@@ -174,18 +153,18 @@ impl Coordinator {
         scope: &Scope,
         ids: &[SegmentId],
     ) -> Result<CheckObjectsResponse> {
-        let (mut checked, mut paths) = (Vec::new(), BTreeSet::new());
+        let (mut checked, mut expected) = (Vec::new(), Vec::new());
         for &id in ids.iter().take(PAGE_SEGMENTS) {
-            if paths.len() >= PAGE_FILES {
+            if expected.len() >= PAGE_FILES {
                 break;
             }
-            paths.extend(self.expected_files(id)?.into_iter().map(|file| file.path));
+            expected.extend(self.expected_files(id)?);
             checked.push(id);
         }
-        let sizes = self.sizes(paths).await?;
+        let states = self.file_states(expected).await?;
         let mut page = CheckObjectsResponse {
             segments: checked.len() as u64,
-            files: sizes.len() as u64,
+            files: states.len() as u64,
             next: checked.last().map_or(0, |id| id.0),
             ..Default::default()
         };
@@ -195,7 +174,7 @@ impl Coordinator {
             let files = self.expected_files(id)?;
             let files = files
                 .iter()
-                .filter_map(|file| Some((file, *sizes.get(&file.path)?)));
+                .filter_map(|file| Some((file, *states.get(&file.path)?)));
             let state = self.state();
             let Some(segment) = state.segment(id) else {
                 continue;
@@ -205,7 +184,7 @@ impl Coordinator {
                 collection_id,
                 ..Default::default()
             });
-            let bytes: u64 = files.clone().filter_map(|(_, size)| size).sum();
+            let bytes: u64 = files.clone().map(|(_, state)| state.bytes()).sum();
             if state.healthy_segment(id).is_none() {
                 sums.dropped_bytes += bytes;
                 continue;
@@ -228,34 +207,33 @@ impl Coordinator {
         Ok(page)
     }
 
-    async fn sizes(&self, paths: BTreeSet<String>) -> Result<BTreeMap<String, Option<u64>>> {
+    async fn file_states(&self, files: Vec<ExpectedFile>) -> Result<BTreeMap<String, FileState>> {
         let objects = self.objects().ok_or_else(|| {
             CoordError::Rejected(
                 RejectReason::IllegalState,
                 "no object store is configured (quorate.objectStore.url)".into(),
             )
         })?;
-        let requests = stream::iter(paths).map(|path| {
-            let objects = objects.clone();
-            async move { objects.size(&path).await.map(|size| (path, size)) }
-        });
-        let sizes = requests.buffer_unordered(PARALLEL).try_collect().await;
-        sizes.map_err(|error| CoordError::Internal(error.to_string()))
+        let states = examine_files(objects, files).await;
+        states.map_err(|error| CoordError::Internal(error.to_string()))
     }
 
     fn expected_files(&self, id: SegmentId) -> Result<Vec<ExpectedFile>> {
         let logs = self.files_of(id)?;
-        // Milvus reports the size in memory, not that of the file.
-        let has_sizes = !self.settings().mode.is_milvus();
+        let is_milvus = self.settings().mode.is_milvus();
         let state = self.state();
         let Some(segment) = state.segment(id) else {
             return Ok(Vec::new());
         };
         let logs = logs.iter().filter_map(|file| {
             let bytes = u64::try_from(file.log_size_bytes).unwrap_or(0);
+            let path = LogPath::parse(&path_of(segment, file)).ok()?;
             Some(ExpectedFile {
-                path: LogPath::parse(&path_of(segment, file)).ok()?.to_string(),
-                bytes_min: if has_sizes { bytes } else { bytes.min(1) },
+                path: path.to_string(),
+                size: match is_milvus {
+                    true => ExpectedSize::of_milvus(&path, bytes),
+                    false => ExpectedSize::AtLeast(bytes),
+                },
                 index: None,
             })
         });
@@ -271,7 +249,7 @@ impl Coordinator {
             };
             let expected = |path: &String| ExpectedFile {
                 path: below_root(path).to_owned(),
-                bytes_min: 1,
+                size: ExpectedSize::AtLeast(1),
                 index: Some(index.name.clone()),
             };
             files.extend(built.paths.iter().map(expected));
@@ -289,10 +267,10 @@ fn below_root(path: &str) -> &str {
 /// Adds what is wrong with these files; `None` if nothing is.
 fn with_problems<'a>(
     mut segment: DamagedSegment,
-    files: impl Iterator<Item = (&'a ExpectedFile, Option<u64>)>,
+    files: impl Iterator<Item = (&'a ExpectedFile, FileState)>,
 ) -> Option<DamagedSegment> {
-    for (file, size) in files {
-        let Some(problem) = file.problem(size) else {
+    for (file, state) in files {
+        let Some(problem) = state.problem(&file.path) else {
             continue;
         };
         if segment.problem.is_empty() {

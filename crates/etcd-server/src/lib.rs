@@ -3,11 +3,13 @@
 //! `quorate-etcd` implements their semantics as pure functions of the stored records. A write is one Raft command. A
 //! read uses the state that this replica has applied; a linearizable read first waits for the commit index.
 
+mod activity;
 mod command;
 mod error;
 mod expiry;
 mod history;
 mod import;
+mod inspect;
 mod kv;
 mod leases;
 mod loops;
@@ -20,9 +22,11 @@ mod snapshot;
 mod txn;
 mod watch;
 
+pub use activity::{Activity, first_written, merge_activity};
 pub use command::change_as_leader;
 pub use error::{EtcdError, EtcdResult, client_status, no_leader, permission_denied};
 pub use import::IMPORTS_MAX;
+pub use inspect::{ENTRIES_MAX, KeyScope, VALUE_SHOWN_BYTES_MAX};
 pub use metrics::METRICS;
 pub use server::{EtcdServer, RANGES_MAX};
 pub use settings::EtcdSettings;

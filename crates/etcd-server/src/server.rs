@@ -13,9 +13,11 @@ use quorate_raft_store::runtime::run_blocking;
 use quorate_replica::machine::EtcdRows;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
+use crate::activity::Activity;
 use crate::error::EtcdResult;
 use crate::expiry::Lessor;
 use crate::history::HistorySignals;
+use crate::inspect::UsageCounts;
 use crate::loops;
 use crate::queue::Queues;
 use crate::settings::EtcdSettings;
@@ -33,6 +35,8 @@ pub struct EtcdServer {
     /// One permit for each range that may be read at a time.
     ranges: Semaphore,
     pub(crate) queues: Queues,
+    activity: Activity,
+    pub(crate) usage: UsageCounts,
 }
 
 /// The etcd server's state in one epoch.
@@ -87,7 +91,14 @@ impl EtcdServer {
             scope: ArcSwapOption::empty(),
             ranges: Semaphore::new(RANGES_MAX),
             queues: Queues::default(),
+            activity: Activity::default(),
+            usage: UsageCounts::default(),
         })
+    }
+
+    /// What the clients of this replica do.
+    pub fn activity(&self) -> &Activity {
+        &self.activity
     }
 
     /// Replaces the settings.

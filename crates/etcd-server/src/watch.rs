@@ -83,7 +83,7 @@ impl EventSource for Arc<EtcdServer> {
 impl EtcdServer {
     /// Serves one stream of watches. `caught_up` is awaited before each watch "from now", so that it begins after all
     /// changes that were acknowledged before. `header` makes the header of an answer at a revision. Watches of keys
-    /// beyond the `bounds` are refused; the others count towards `share`.
+    /// beyond the `bounds` are refused; the others count towards `share`, and are listed under the name `client`.
     ///
     /// The stream ends with a status on which clients resume at another replica: when this replica stops, when
     /// `caught_up` fails, and when the caller does not read. It does not end when the caller closes its side.
@@ -94,11 +94,14 @@ impl EtcdServer {
         header: impl Fn(i64) -> api::ResponseHeader + Send + Sync + 'static,
         bounds: KeyBounds,
         share: WatchShare,
+        client: String,
     ) -> WatchAnswers {
         let events = self.node.consensus().store().machine().events().clone();
         let (sender, answers) = mpsc::channel(1);
         // A token of its own, or all streams would take the lock of one with every event.
-        let outgoing = WatchSender::new(sender, self.node.stopping().child_token());
+        let stopping = self.node.stopping().child_token();
+        let status = self.activity().streams.lock().add(client);
+        let outgoing = WatchSender::new(sender, stopping, status);
         let stream = WatchStream::new(self.clone(), events, share, caught_up, header, outgoing);
         let stream = stream.within(bounds);
         let progress_interval = self.settings().progress_interval;

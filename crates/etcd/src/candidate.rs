@@ -13,6 +13,7 @@ use crate::api::response_op::Response;
 use crate::api::{
     Compare, DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest, TxnResponse,
 };
+use crate::inspect::lease_text;
 use crate::pb::mvccpb::KeyValue;
 
 /// Between a name and the leases of its candidates.
@@ -65,9 +66,7 @@ pub fn enter(name: &[u8], lease: i64, value: Bytes) -> TxnRequest {
 
 /// `NAME/LEASE`, the lease in hexadecimal.
 fn candidate_key(name: &[u8], lease: i64) -> Bytes {
-    let sign = if lease < 0 { "-" } else { "" };
-    let lease = format!("{sign}{:x}", lease.unsigned_abs());
-    [name, SLASH, lease.as_bytes()].concat().into()
+    [name, SLASH, lease_text(lease).as_bytes()].concat().into()
 }
 
 /// Gives a new value to the key of the one who is elected, if it is still the one that was created at this revision.

@@ -51,6 +51,14 @@ impl KeyRange {
         Self::new(ZERO, ZERO)
     }
 
+    /// The keys with a prefix, from the key `from` on.
+    pub(crate) fn of_prefix(prefix: &[u8], from: &[u8]) -> Self {
+        Self {
+            from: from.max(prefix).to_vec(),
+            end: behind(prefix).map_or(End::Unbounded, End::Before),
+        }
+    }
+
     /// Whether `key` is in it.
     pub fn holds(&self, key: &[u8]) -> bool {
         let from = self.from.as_slice();
@@ -90,7 +98,7 @@ impl KeyRange {
     }
 
     /// Whether all keys that it can have begin with `prefix`.
-    pub(crate) fn is_within(&self, prefix: &[u8]) -> bool {
+    pub fn is_within(&self, prefix: &[u8]) -> bool {
         let ends_in_time = match &self.end {
             End::Single => true,
             End::Before(end) => behind(prefix).is_none_or(|behind| *end <= behind),

@@ -9,6 +9,7 @@
 //! * [`outdated`] determines which history can be compacted.
 //! * [`Candidate`] is a contender for a lock or an election.
 //! * [`bucket`] and [`each_present`] support etcd's own file format.
+//! * [`inspect`] and [`prefix_sizes`] describe the keyspace for operators.
 
 mod apply;
 pub mod bucket;
@@ -25,11 +26,13 @@ mod events;
 mod hash;
 mod history;
 mod import;
+pub mod inspect;
 mod key_bounds;
 mod key_range;
 mod lease;
 mod limited_rows;
 mod observer;
+pub mod prefix_sizes;
 mod present;
 mod put;
 mod quota;

@@ -14,6 +14,7 @@
 //! * [`invariants`]: checks shared by tests, the simulation and `quorate check`.
 
 pub mod agreed_time;
+pub mod byte_text;
 pub mod command;
 pub mod decide;
 pub mod feature;

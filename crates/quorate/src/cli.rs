@@ -94,6 +94,10 @@ pub(crate) enum Command {
     /// Confirm or discard a jump of the replicas' clocks
     #[command(subcommand)]
     Clock(cmd::clock::Command),
+    /// Find problems in the cluster and in Milvus's metadata, also on a plain etcd (read-only)
+    Doctor(cmd::doctor::Args),
+    /// Show which etcd keys take the most space, and who writes, watches and locks them
+    Keys(cmd::keys::Args),
     /// Check that all replicas hold the same data
     Check(cmd::check::Args),
     /// Back up the cluster's metadata, or restore a new cluster from a backup
@@ -155,7 +159,7 @@ pub(crate) enum Command {
 impl Command {
     /// Whether the command runs with a low priority, because replicas may run on this machine.
     pub(crate) fn runs_at_low_priority(&self) -> bool {
-        matches!(self, Self::Snapshot(_))
+        matches!(self, Self::Snapshot(_) | Self::Doctor(_))
     }
 
     /// Whether this process is a replica.
@@ -185,6 +189,7 @@ impl Command {
                 self,
                 Self::Snapshot(_)
                 | Self::Migrate(_)
+                | Self::Doctor(_)
                 | Self::Watch(_)
                 | Self::Events(cmd::feed::Selection { follow: true, .. })
                 | Self::Audit(cmd::feed::Selection { follow: true, .. })
@@ -251,6 +256,8 @@ impl Command {
             Self::Search(args) => cmd::search::run(context, args, output).await,
             Self::Gc(command) => cmd::gc::run(context, command).await,
             Self::Clock(command) => cmd::clock::run(context, command).await,
+            Self::Doctor(args) => cmd::doctor::run(context, args).await,
+            Self::Keys(args) => cmd::keys::run(context, args).await,
             Self::Check(args) => cmd::check::run(context, args).await,
             Self::Snapshot(command) => cmd::snapshot::run(context, command).await,
             Self::Migrate(command) => cmd::migrate::run(context, command).await,

@@ -274,6 +274,18 @@ impl Context {
         })
     }
 
+    /// A [viewer](Self::viewer) for a request that takes long, after another has found a replica that responds.
+    pub(crate) fn patient_viewer(&self) -> Result<Client, CliError> {
+        self.client_with(ClientOptions {
+            attempt_timeout: self.timeout,
+            stale_reads: Some(StaleReads {
+                after: Duration::from_secs(1),
+                tell: tell_stale,
+            }),
+            ..ClientOptions::default()
+        })
+    }
+
     fn client_with(&self, options: ClientOptions) -> Result<Client, CliError> {
         if let Some(warning) = self.exposure() {
             static TOLD: Once = Once::new();

@@ -59,6 +59,12 @@ pub fn origin(extensions: &Extensions, headers: &HeaderMap) -> Option<CallOrigin
     Some(direct.origin)
 }
 
+/// The client address that a forwarded request claims. It is not authenticated, so use it only for statistics.
+pub fn claimed_address(headers: &HeaderMap) -> Option<SocketAddr> {
+    headers.get(headers::FORWARDED)?;
+    read(headers.get(headers::CALLER)?)?.address
+}
+
 /// Writes the caller into the headers of a forwarded call, in place of what they claim.
 pub(crate) fn set_origin(headers: &mut HeaderMap, caller: Option<&Caller>) {
     headers.remove(headers::CALLER);

@@ -58,6 +58,8 @@ pub struct Call {
     pub may_be_stale: bool,
     /// It is recorded in the audit trail.
     pub is_audited: bool,
+    /// The audit trail omits it if it comes from Milvus, or from a role other than operator.
+    pub is_routine_for_programs: bool,
     /// It reads and changes no other keys behind etcd's API than those that its caller's role is bound to. All other
     /// calls are closed to callers with such a role.
     pub keeps_bounds: bool,
@@ -373,6 +375,22 @@ mod tests {
         ] {
             assert!(!audited(path), "{path}");
         }
+    }
+
+    #[test]
+    fn every_change_that_the_console_can_request_is_audited() {
+        for (call, _) in Call::routes().filter(|(call, _)| !call.only_reads) {
+            assert!(call.is_audited, "{}", call.path);
+        }
+    }
+
+    /// Only unary methods are recorded automatically (`audit.rs`).
+    #[test]
+    fn the_only_audited_stream_is_the_one_that_records_itself() {
+        let audited = Call::all().iter().filter(|call| call.is_audited);
+        let streams = audited.filter(|call| call.sends_stream || call.answers_stream);
+        let names: Vec<&str> = streams.map(Call::name).collect();
+        assert_eq!(names, ["SaveSnapshot"]);
     }
 
     #[test]

@@ -28,6 +28,7 @@ use tonic::{Code as GrpcCode, Status};
 use tower::{Layer, Service, ServiceExt};
 
 use crate::answer_wait::{self, GivenUp};
+use crate::audit::{Audit, Auditor};
 use crate::calls::{AnsweredBy, Call, USUAL_TIMEOUT};
 use crate::channel::{self, ChannelOptions, ConnectError};
 use crate::client::is_connect_error;
@@ -103,6 +104,7 @@ struct Shared {
     leadership: Arc<dyn Leadership>,
     /// Whether callers that do not say what they accept get stale answers while nobody leads.
     stale_reads: bool,
+    auditor: Option<Arc<dyn Auditor>>,
     options: ChannelOptions,
     connections: LeaderConnections,
     /// The stream to the leader that got the last call.
@@ -136,10 +138,21 @@ impl ForwardLayer {
         options: ChannelOptions,
         stale_reads: bool,
     ) -> Self {
+        Self::audited(leadership, options, stale_reads, None)
+    }
+
+    /// The same for a replica that keeps an audit trail of the requests that it executes.
+    pub fn audited(
+        leadership: Arc<dyn Leadership>,
+        options: ChannelOptions,
+        stale_reads: bool,
+        auditor: Option<Arc<dyn Auditor>>,
+    ) -> Self {
         Self {
             shared: Opaque::new(Shared {
                 leadership,
                 stale_reads,
+                auditor,
                 options,
                 connections: LeaderConnections::default(),
                 link: Mutex::default(),
@@ -548,8 +561,14 @@ where
 
     fn call(&mut self, mut request: http::Request<Body>) -> Self::Future {
         let asked = Call::to(request.uri().path());
-        if asked.is_audited {
-            request.extensions_mut().insert(asked);
+        if asked.is_audited
+            && let Some(auditor) = self.shared.auditor.clone()
+        {
+            let audit = Audit {
+                call: asked,
+                auditor,
+            };
+            request.extensions_mut().insert(audit);
         }
         let mut route = self.shared.route(asked, request.headers());
         if matches!(route, Some(Route::Pass)) {

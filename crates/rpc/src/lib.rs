@@ -6,6 +6,7 @@
 
 pub mod access;
 pub mod answer_wait;
+pub mod audit;
 pub mod budget;
 pub mod call_origin;
 pub mod calls;

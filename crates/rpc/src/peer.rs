@@ -16,10 +16,10 @@ use tonic::{Request, Status};
 
 use crate::channel::{self, ChannelOptions, ConnectError, MAX_DECODE_BYTES, MAX_ENCODE_BYTES};
 use crate::proto::quorate::peer::{
-    HealthRequest, HealthResponse, HelloRequest, HelloResponse, JoinRequest, PeerRequest,
-    ReadIndexRequest, ReadIndexResponse, RecordRequest, RenewLeaseRequest, SnapshotHeader,
-    SnapshotPart, SnapshotProgressRequest, StandingRequest, StandingResponse, WithdrawRequest,
-    peer_client::PeerClient, snapshot_part::Part,
+    ActivityRequest, ActivityResponse, HealthRequest, HealthResponse, HelloRequest, HelloResponse,
+    JoinRequest, PeerRequest, ReadIndexRequest, ReadIndexResponse, RecordRequest,
+    RenewLeaseRequest, SnapshotHeader, SnapshotPart, SnapshotProgressRequest, StandingRequest,
+    StandingResponse, WithdrawRequest, peer_client::PeerClient, snapshot_part::Part,
 };
 pub use crate::proto::quorate::peer::{PeerCall, Route};
 
@@ -253,6 +253,18 @@ pub async fn record_audit(
     let mut client = once(address, options)?;
     let answer = client.record(with_timeout(request, timeout));
     Ok(in_time(timeout, answer).await?.into_inner().number)
+}
+
+/// Asks a replica what its etcd clients do.
+pub async fn activity(
+    address: &str,
+    request: ActivityRequest,
+    options: &ChannelOptions,
+    timeout: Duration,
+) -> Result<ActivityResponse, Status> {
+    let mut client = once(address, options)?;
+    let answer = client.activity(with_timeout(request, timeout));
+    Ok(in_time(timeout, answer).await?.into_inner())
 }
 
 fn once(address: &str, options: &ChannelOptions) -> Result<PeerClient<Channel>, Status> {

@@ -27,7 +27,9 @@ pub mod milvus {
 pub mod quorate {
     pub use super::generated::quorate::admin::v1 as admin;
     pub use super::generated::quorate::collection::v1 as collection;
+    pub use super::generated::quorate::doctor::v1 as doctor;
     pub use super::generated::quorate::handoff::v1 as handoff;
+    pub use super::generated::quorate::keys::v1 as keys;
     pub use super::generated::quorate::meta::v1 as meta;
     pub use super::generated::quorate::node::v1 as node;
     pub use super::generated::quorate::oracle::v1 as oracle;

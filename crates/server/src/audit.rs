@@ -5,12 +5,19 @@
 
 mod action;
 
-use std::future::Future;
+use std::any::Any;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_meta::RejectReason;
+use futures::future::BoxFuture;
+use futures::stream::{self, BoxStream};
+use futures::{FutureExt, StreamExt};
+use quorate_meta::{CollectionId, RejectReason};
+use quorate_rpc::Role;
+use quorate_rpc::audit::{AuditedRequest, Auditor, RecordOutcome};
+use quorate_rpc::calls::AnsweredBy;
 use quorate_rpc::peer::{self, Route};
+use quorate_rpc::proto::quorate::admin::{InitRequest, ReloadConfigRequest};
 use quorate_rpc::proto::quorate::peer::RecordRequest;
 use quorate_rpc::status::not_applied;
 use tokio::runtime::Handle;
@@ -19,7 +26,7 @@ use tonic::Status;
 
 use super::host::Host;
 
-pub(crate) use action::Action;
+use crate::grpc::is_from_milvus;
 use quorate_coord::CoordError;
 use quorate_coord::service::trail_text;
 
@@ -57,12 +64,34 @@ pub(crate) struct Recorded {
 
 impl Recorded {
     /// Records the outcome, even if another replica leads by then.
-    pub(crate) async fn end(mut self, outcome: String) {
+    async fn end(mut self, outcome: String) {
         if let Some(number) = self.number.take() {
             let telling = self.host.clone().tell_end(number, outcome);
             // The task continues after the timeout.
             let _ = timeout(END_WAIT, tokio::spawn(telling)).await;
         }
+    }
+
+    /// Records the outcome of a stream of responses when it ends.
+    pub(crate) fn end_with<T: Send + 'static>(
+        self,
+        responses: BoxStream<'static, Result<T, Status>>,
+    ) -> BoxStream<'static, Result<T, Status>> {
+        let next = |state: Option<(BoxStream<'static, Result<T, Status>>, Self)>| async {
+            let (mut responses, recorded) = state?;
+            match responses.next().await {
+                Some(Ok(response)) => Some((Ok(response), Some((responses, recorded)))),
+                Some(Err(status)) => {
+                    recorded.end(action::outcome(Err(&status))).await;
+                    Some((Err(status), None))
+                }
+                None => {
+                    recorded.end(action::outcome(Ok(&()))).await;
+                    None
+                }
+            }
+        };
+        stream::unfold(Some((responses, self)), next).boxed()
     }
 }
 
@@ -132,7 +161,7 @@ impl Host {
     }
 
     /// Records that the cluster was formed, as soon as there is a trail.
-    pub(crate) fn record_formed(self: &Arc<Self>, who: String, what: String) {
+    fn record_formed(self: &Arc<Self>, who: String, what: String) {
         let host = self.clone();
         tokio::spawn(quorate_runtime::tasks::run_once("audit", async move {
             let request = RecordRequest {
@@ -194,21 +223,63 @@ impl Host {
         recorded.map_err(|error| error.to_grpc())
     }
 
-    /// Carries an action out between its two entries in the trail. `outcome` describes an answer.
-    pub(crate) async fn audited<T>(
-        self: &Arc<Self>,
-        duty: Duty,
-        (who, what): (&str, &str),
-        outcome: fn(&T) -> String,
-        action: impl Future<Output = Result<T, Status>>,
-    ) -> Result<T, Status> {
-        let recorded = self.record(duty, who, what).await?;
-        let answer = action.await;
-        let ended = match &answer {
-            Ok(answer) => outcome(answer),
-            Err(status) => format!("failed: {}", status.message()),
+    /// The method of a request and what it is about.
+    fn describe(&self, request: &AuditedRequest<'_>) -> String {
+        let method = request.call.name();
+        let Ok(coordinator) = self.coordinator() else {
+            return format!("{method} {}", action::about(request.message, &|_| None));
         };
-        recorded.end(ended).await;
-        answer
+        if request.message.is::<ReloadConfigRequest>() {
+            return format!("{method} on replica {}", coordinator.consensus().node_id());
+        }
+        let name_of = |id| {
+            Some(
+                coordinator
+                    .state()
+                    .collection(CollectionId(id))?
+                    .name
+                    .clone(),
+            )
+        };
+        let about = action::about(request.message, &name_of);
+        format!("{method} {about}").trim().to_owned()
+    }
+}
+
+/// Records the requests that the method table marks as audited.
+pub(crate) struct AuditTrail(pub(crate) Arc<Host>);
+
+impl Auditor for AuditTrail {
+    fn begin(
+        &self,
+        request: &AuditedRequest<'_>,
+    ) -> BoxFuture<'static, Result<RecordOutcome, Status>> {
+        let host = self.0.clone();
+        let caller = host.who_am_i(request.extensions, request.headers);
+        let is_program = is_from_milvus(request.headers) || caller.role != Role::Operator.name();
+        let is_skipped = request.call.is_routine_for_programs && is_program;
+        let what = (!is_skipped).then(|| host.describe(request));
+        // Before it, there is no log that could hold the trail.
+        let is_init = request.message.is::<InitRequest>();
+        let duty = match request.call.answered_by {
+            AnsweredBy::Receiver => Duty::Own,
+            AnsweredBy::Leader | AnsweredBy::AnyReplica => Duty::Leader,
+        };
+        Box::pin(async move {
+            let record_outcome: RecordOutcome = match what {
+                None => Box::new(|_| async {}.boxed()),
+                Some(what) if is_init => Box::new(move |response: Result<&dyn Any, &Status>| {
+                    if response.is_ok() {
+                        host.record_formed(caller.name, what);
+                    }
+                    async {}.boxed()
+                }),
+                Some(what) => {
+                    let recorded = host.record(duty, &caller.name, &what).await?;
+                    Box::new(|response| recorded.end(action::outcome(response)).boxed())
+                }
+            };
+            Ok(record_outcome)
+        })
     }
 }

@@ -71,7 +71,9 @@ fn refusal_of(origin: &[u8], target: Option<&Authority>) -> Option<String> {
     let page = page.as_ref().and_then(Uri::authority);
     (page.is_none() || page != target).then(|| {
         format!(
-            "cross-origin request from {told:?} rejected; scripts must not send an Origin header"
+            "cross-origin request rejected: the Origin header {told:?} does not match the Host header {:?}. A \
+             reverse proxy must pass on the browser's Host header with its port; scripts must not send Origin",
+            target.map_or("", Authority::as_str)
         )
     })
 }

@@ -1,12 +1,11 @@
 //! The gRPC services, which delegate to the coordinator. Milvus services return domain errors as a status in the
 //! response body; all other errors are gRPC errors.
 
-use std::future::Future;
 use std::sync::Arc;
 
 use quorate_coord::CoordError;
 use quorate_coord::service::HandoffStream;
-use quorate_rpc::calls::AnsweredBy;
+use quorate_rpc::Role;
 use quorate_rpc::forward::Leadership;
 use quorate_rpc::proto::milvus::data::{self, data_coord_server::DataCoord};
 use quorate_rpc::proto::milvus::{common, index, internal, milvus};
@@ -16,10 +15,8 @@ use quorate_rpc::proto::quorate::meta::{self, meta_server::Meta};
 use quorate_rpc::proto::quorate::node::{self, nodes_server::Nodes};
 use quorate_rpc::proto::quorate::oracle::{self, oracle_server::Oracle};
 use quorate_rpc::status::{self, Code};
-use quorate_rpc::{Call, Role};
 use tonic::{Request, Response, Status};
 
-use crate::audit::{Action, Duty};
 use crate::config::in_numbers;
 use crate::host::Host;
 
@@ -51,71 +48,23 @@ impl Services {
         ))
     }
 
-    /// Who asks for what, as the audit trail records it.
-    fn told<R: Action>(&self, request: &Request<R>) -> (String, String) {
-        let headers = request.metadata().as_ref();
-        let who = self.host.caller_name(request.extensions(), headers);
-        let method = row_of(request).map_or("", Call::name);
-        let what = format!("{method} {}", request.get_ref().about());
-        (who, what.trim().to_owned())
-    }
-
     /// Whether a request comes from an operator, who may see who did what.
     fn is_for_operator<R>(&self, request: &Request<R>) -> bool {
         let headers = request.metadata().as_ref();
         let caller = self.host.who_am_i(request.extensions(), headers);
         caller.role == Role::Operator.name()
     }
-
-    /// Carries out an operator's action, and records it with its outcome in the audit trail.
-    async fn audited<R: Action, T, F>(
-        &self,
-        outcome: fn(&Response<T>) -> String,
-        request: Request<R>,
-        action: impl FnOnce(Request<R>) -> F,
-    ) -> Answer<T>
-    where
-        F: Future<Output = Answer<T>>,
-    {
-        let (who, what) = self.told(&request);
-        let duty = match row_of(&request).map(|call| call.answered_by) {
-            Some(AnsweredBy::Receiver) => Duty::Own,
-            _ => Duty::Leader,
-        };
-        let action = action(request);
-        self.host
-            .audited(duty, (&who, &what), outcome, action)
-            .await
-    }
-}
-
-/// The row of a call that the audit trail records; the layer that forwards has attached it.
-fn row_of<R>(request: &Request<R>) -> Option<&'static Call> {
-    request.extensions().get::<&'static Call>().copied()
 }
 
 /// Whether one of Milvus's components sent a request: their clients add these headers.
-fn is_from_milvus<R>(request: &Request<R>) -> bool {
+pub(crate) fn is_from_milvus(headers: &http::HeaderMap) -> bool {
     ["serverid", "cluster"]
         .into_iter()
-        .any(|header| request.metadata().contains_key(header))
+        .any(|header| headers.contains_key(header))
 }
 
 fn invalid_argument(problem: String) -> Status {
     CoordError::Invalid(problem).to_grpc()
-}
-
-fn done<T>(_: &T) -> String {
-    "done".to_owned()
-}
-
-/// The outcome of a Milvus method, which refuses in its answer.
-fn in_body<T: status::MilvusReply>(answer: &Response<T>) -> String {
-    let status = answer.get_ref().status();
-    match status.map_or(Ok(()), status::check) {
-        Ok(()) => done(answer),
-        Err(refusal) => format!("failed: {}", refusal.reason),
-    }
 }
 
 /// Implements a method of Quorate's own services: errors are returned as gRPC errors.
@@ -133,7 +82,7 @@ macro_rules! milvus_method {
     ($self:ident, $request:ident, $method:ident, |$status:ident| $body:expr) => {{
         let coordinator = $self.host.coordinator()?;
         coordinator
-            .check_serves_milvus(is_from_milvus(&$request))
+            .check_serves_milvus(is_from_milvus($request.metadata().as_ref()))
             .map_err(|error| error.to_grpc())?;
         let answer = coordinator.$method($request.into_inner()).await;
         match answer.map_err(crate::stale::stale_read_error) {
@@ -153,7 +102,9 @@ macro_rules! milvus_method {
 }
 
 mod admin;
+mod doctor;
 mod etcd;
+mod keys;
 mod tools;
 
 /// Replies that hold a status.
@@ -327,15 +278,12 @@ impl DataCoord for Services {
         &self,
         request: Request<milvus::ManualCompactionRequest>,
     ) -> Answer<milvus::ManualCompactionResponse> {
-        self.audited(in_body, request, |request| async {
-            milvus_method!(
-                self,
-                request,
-                manual_compaction,
-                milvus::ManualCompactionResponse
-            )
-        })
-        .await
+        milvus_method!(
+            self,
+            request,
+            manual_compaction,
+            milvus::ManualCompactionResponse
+        )
     }
 
     async fn get_compaction_state(
@@ -441,10 +389,7 @@ impl DataCoord for Services {
     }
 
     async fn gc_control(&self, request: Request<data::GcControlRequest>) -> Answer<common::Status> {
-        self.audited(in_body, request, |request| async {
-            milvus_method!(self, request, gc_control, |status| status)
-        })
-        .await
+        milvus_method!(self, request, gc_control, |status| status)
     }
 
     async fn get_insert_binlog_paths(
@@ -567,25 +512,19 @@ impl DataCoord for Services {
         &self,
         request: Request<data::SetSegmentStateRequest>,
     ) -> Answer<data::SetSegmentStateResponse> {
-        self.audited(in_body, request, |request| async {
-            milvus_method!(
-                self,
-                request,
-                set_segment_state,
-                data::SetSegmentStateResponse
-            )
-        })
-        .await
+        milvus_method!(
+            self,
+            request,
+            set_segment_state,
+            data::SetSegmentStateResponse
+        )
     }
 
     async fn mark_segments_dropped(
         &self,
         request: Request<data::MarkSegmentsDroppedRequest>,
     ) -> Answer<common::Status> {
-        self.audited(in_body, request, |request| async {
-            milvus_method!(self, request, mark_segments_dropped, |status| status)
-        })
-        .await
+        milvus_method!(self, request, mark_segments_dropped, |status| status)
     }
 
     async fn broadcast_altered_collection(
@@ -675,23 +614,17 @@ impl Collections for Services {
 
     async fn alter_collection(
         &self,
-        request: Request<collection::AlterCollectionRequest>,
+        mut request: Request<collection::AlterCollectionRequest>,
     ) -> Answer<collection::AlterCollectionResponse> {
-        self.audited(done, request, |mut request| async {
-            in_numbers(&mut request.get_mut().properties).map_err(invalid_argument)?;
-            quorate_method!(self, request, alter_collection)
-        })
-        .await
+        in_numbers(&mut request.get_mut().properties).map_err(invalid_argument)?;
+        quorate_method!(self, request, alter_collection)
     }
 
     async fn drop_collection(
         &self,
         request: Request<collection::DropCollectionRequest>,
     ) -> Answer<collection::DropCollectionResponse> {
-        self.audited(done, request, |request| async {
-            quorate_method!(self, request, drop_collection)
-        })
-        .await
+        quorate_method!(self, request, drop_collection)
     }
 
     async fn describe_collection(
@@ -719,10 +652,7 @@ impl Collections for Services {
         &self,
         request: Request<collection::DropPartitionRequest>,
     ) -> Answer<collection::DropPartitionResponse> {
-        self.audited(done, request, |request| async {
-            quorate_method!(self, request, drop_partition)
-        })
-        .await
+        quorate_method!(self, request, drop_partition)
     }
 
     async fn list_dropped(
@@ -743,20 +673,14 @@ impl Collections for Services {
         &self,
         request: Request<collection::RestoreCollectionRequest>,
     ) -> Answer<collection::RestoreCollectionResponse> {
-        self.audited(done, request, |request| async {
-            quorate_method!(self, request, restore_collection)
-        })
-        .await
+        quorate_method!(self, request, restore_collection)
     }
 
     async fn restore_partition(
         &self,
         request: Request<collection::RestorePartitionRequest>,
     ) -> Answer<collection::RestorePartitionResponse> {
-        self.audited(done, request, |request| async {
-            quorate_method!(self, request, restore_partition)
-        })
-        .await
+        quorate_method!(self, request, restore_partition)
     }
 
     async fn restore_index(

@@ -31,6 +31,7 @@ use super::security::PortSecurity;
 use super::{ServerError, bootstrap, exposure, health_port, monitor, open_ports, retired};
 use crate::call_counts::CallCounts;
 use crate::config::{Config, Running};
+use crate::doctor::MilvusExamination;
 use crate::etcd::EtcdShared;
 use crate::history::History;
 use crate::monitor::{Condition, HealthReport};
@@ -69,6 +70,7 @@ pub struct Host {
     own_reads: OwnReads,
     call_counts: Arc<CallCounts>,
     history: History,
+    milvus_examination: Arc<MilvusExamination>,
 }
 
 impl Host {
@@ -103,6 +105,7 @@ impl Host {
             own_reads: OwnReads::default(),
             call_counts: Arc::default(),
             history: History::default(),
+            milvus_examination: Arc::default(),
         });
         Ok(host)
     }
@@ -167,6 +170,11 @@ impl Host {
     /// What this replica has measured.
     pub(crate) fn history(&self) -> &History {
         &self.history
+    }
+
+    /// The last check of Milvus's metadata for the console.
+    pub(crate) fn milvus_examination(&self) -> &Arc<MilvusExamination> {
+        &self.milvus_examination
     }
 
     /// What the calls of etcd's clients share.
@@ -305,6 +313,20 @@ impl Host {
                     |address| address.ip().to_string(),
                 )
             }
+        }
+    }
+
+    /// The same for statistics. Without TLS it has the address that a forwarding replica reports, which is not
+    /// authenticated.
+    pub(crate) fn client_name(&self, extensions: &Extensions, headers: &HeaderMap) -> String {
+        let claimed =
+            call_origin::claimed_address(headers).filter(|_| self.security.client_port.is_none());
+        let known = |tokens: &KnownTokens| self.access.identify(tokens, extensions, headers);
+        match (self.with_tokens(known), claimed) {
+            (Ok(identity), Some(address)) => identity.at(address.ip()).to_string(),
+            (Ok(identity), None) => identity.to_string(),
+            (Err(_), Some(address)) => address.ip().to_string(),
+            (Err(_), None) => self.caller_name(extensions, headers),
         }
     }
 

@@ -11,6 +11,7 @@ mod browser;
 mod call_counts;
 pub mod config;
 pub mod console;
+mod doctor;
 mod etcd;
 mod exposure;
 mod files;

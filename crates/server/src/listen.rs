@@ -14,7 +14,9 @@ use quorate_rpc::forward::{ForwardLayer, is_from_replica};
 use quorate_rpc::proto::milvus::data::data_coord_server::DataCoordServer;
 use quorate_rpc::proto::quorate::admin::admin_server::AdminServer;
 use quorate_rpc::proto::quorate::collection::collections_server::CollectionsServer;
+use quorate_rpc::proto::quorate::doctor::doctor_server::DoctorServer;
 use quorate_rpc::proto::quorate::handoff::handoff_server::HandoffServer;
+use quorate_rpc::proto::quorate::keys::keys_server::KeysServer;
 use quorate_rpc::proto::quorate::meta::meta_server::MetaServer;
 use quorate_rpc::proto::quorate::node::nodes_server::NodesServer;
 use quorate_rpc::proto::quorate::oracle::oracle_server::OracleServer;
@@ -36,6 +38,7 @@ use tower::ServiceBuilder;
 use tower::util::{BoxCloneService, MapResponseLayer};
 
 use super::ServerError;
+use super::audit::AuditTrail;
 use super::browser::BrowserLayer;
 use super::call_counts::CountLayer;
 use super::files::PEERS_MAX;
@@ -155,10 +158,11 @@ fn shared(host: &Arc<Host>, watchdog: Option<Arc<Watchdog>>) -> etcd::ClientPort
     let calls = &host.config().calls;
     let memory = usize::try_from(calls.memory).unwrap_or(usize::MAX);
     let forward = host.security().forward.clone();
+    let trail = Arc::new(AuditTrail(host.clone()));
     etcd::ClientPorts {
         places: host.files().places(),
         budget: CallBudget::new(memory, "quorate.calls.memory", calls.stall_timeout),
-        forward: ForwardLayer::new(host.clone(), forward, calls.stale_reads),
+        forward: ForwardLayer::audited(host.clone(), forward, calls.stale_reads, Some(trail)),
         watchdog,
     }
 }
@@ -204,6 +208,8 @@ fn client_service(
         .add_service(sized!(NodesServer))
         .add_service(sized!(MetaServer))
         .add_service(sized!(HandoffServer))
+        .add_service(sized!(KeysServer))
+        .add_service(sized!(DoctorServer))
         .add_service(sized!(AdminServer));
     // Because followers forward to this port.
     let routes = etcd::with_services(routes, &services, &shared.forward);

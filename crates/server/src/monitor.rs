@@ -16,6 +16,7 @@ mod outage;
 mod peers;
 mod replicas;
 mod report;
+mod settings;
 mod slow_peers;
 mod space;
 mod state_verdict;
@@ -37,6 +38,7 @@ use quorate_replica::clock::{Clocks, SystemClock};
 use quorate_rpc::proto::quorate::peer::{self, HealthResponse};
 use quorate_runtime::tasks::run_restarting;
 use tokio::time::Instant;
+use tokio_util::task::AbortOnDropHandle;
 
 use super::history;
 use super::host::Host;
@@ -49,6 +51,7 @@ pub(super) use data::damaged;
 pub(super) use disk_space::{prepare_reserve, room_left, wait_more_room};
 pub(super) use lost_entries::find_lost_entries;
 pub(super) use report::{Condition, HealthReport, report};
+pub(super) use settings::differing_settings;
 pub(super) use space::defragment;
 
 /// How long an answer of another replica is used.
@@ -308,6 +311,18 @@ fn panicked() -> Option<(Alarm, String)> {
     (!tasks.is_empty()).then(|| (Alarm::Task, tasks.join("; ")))
 }
 
+/// Samples the sizes of key prefixes on the request runtime, because it reads every key.
+async fn sample_key_usage(host: &Host, replica: &Replica) -> Infallible {
+    let etcd = replica.coordinator().etcd().clone();
+    let sampling = host.calls().spawn(async move { etcd.sample_usage().await });
+    let Err(error) = AbortOnDropHandle::new(sampling).await;
+    match error.try_into_panic() {
+        Ok(panic) => std::panic::resume_unwind(panic),
+        // The runtime is shutting down.
+        Err(_) => std::future::pending().await,
+    }
+}
+
 /// Checks the member that this process is, or becomes, until it must go out of service. Returns why.
 pub(super) async fn run(host: &Arc<Host>) -> String {
     let mut tick = tokio::time::interval(Duration::from_millis(100));
@@ -338,6 +353,8 @@ pub(super) async fn run(host: &Arc<Host>) -> String {
         it = run_restarting("object-store", || objects::watch(&replica)) => never(it),
         it = run_restarting("replica-events", || replicas::watch(host, &replica)) => never(it),
         it = run_restarting("history", || history::watch(host, &replica)) => never(it),
+        it = run_restarting("settings-compare", || settings::watch(host, &replica)) => never(it),
+        it = run_restarting("key-usage", || sample_key_usage(host, &replica)) => never(it),
         reason = run_restarting("promises", || lost_entries::wait_lost_entries(host, &replica)) => reason,
         reason = run_restarting("state-compare", || data::wait_outvoted(host, &replica)) => reason,
         reason = run_restarting("data-verify", || data::wait_unsound(host, &replica)) => reason,

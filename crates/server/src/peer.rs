@@ -14,11 +14,11 @@ use quorate_replica::transport::CallKind;
 use quorate_rpc::peer::{PeerCall, Route};
 use quorate_rpc::proto::quorate::peer::peer_server::Peer;
 use quorate_rpc::proto::quorate::peer::{
-    Alarm, HealthRequest, HealthResponse, HelloRequest, HelloResponse, JoinRequest, JoinResponse,
-    PeerRequest, PeerResponse, ReadIndexRequest, ReadIndexResponse, RecordRequest, RecordResponse,
-    RenewLeaseRequest, RenewLeaseResponse, SnapshotPart, SnapshotProgressRequest,
-    SnapshotProgressResponse, StandingRequest, StandingResponse, WithdrawRequest, WithdrawResponse,
-    snapshot_part::Part,
+    ActivityRequest, ActivityResponse, Alarm, HealthRequest, HealthResponse, HelloRequest,
+    HelloResponse, JoinRequest, JoinResponse, PeerRequest, PeerResponse, ReadIndexRequest,
+    ReadIndexResponse, RecordRequest, RecordResponse, RenewLeaseRequest, RenewLeaseResponse,
+    SharedSettings, SnapshotPart, SnapshotProgressRequest, SnapshotProgressResponse,
+    StandingRequest, StandingResponse, WithdrawRequest, WithdrawResponse, snapshot_part::Part,
 };
 use quorate_rpc::tls::Caller;
 use tokio::sync::oneshot;
@@ -343,6 +343,20 @@ impl Peer for PeerService {
         Ok(Response::new(WithdrawResponse {}))
     }
 
+    async fn activity(
+        &self,
+        request: Request<ActivityRequest>,
+    ) -> Result<Response<ActivityResponse>, Status> {
+        let request = request.into_inner();
+        let coordinator = self.admit(request.route.as_ref())?.coordinator().clone();
+        // It goes through all watch streams; Raft's threads must not wait for that.
+        let listing = async move { coordinator.etcd().own_activity(&request) };
+        let listed = AbortOnDropHandle::new(self.host.calls().spawn(listing)).await;
+        Ok(Response::new(
+            listed.map_err(|error| Status::internal(error.to_string()))?,
+        ))
+    }
+
     async fn health(
         &self,
         request: Request<HealthRequest>,
@@ -378,6 +392,9 @@ impl Peer for PeerService {
             alarms: alarms.collect(),
             etcd_address: self.host.config().etcd_addr().unwrap_or_default(),
             name: self.host.config().name.clone(),
+            settings: Some(SharedSettings {
+                values: self.host.settings().shared(),
+            }),
             acknowledged_term,
             acknowledged_index,
             stalled: consensus.leading_term().is_some() && replica.is_stalled(),

@@ -67,6 +67,7 @@ async fn watch(cluster: &Cluster, id: MemberId, mut watcher: Watcher, last: u64)
         header,
         KeyBounds::all(),
         Default::default(),
+        String::new(),
     );
     let mut told = Vec::new();
     while told

@@ -8,44 +8,18 @@ use quorate_etcd::{EtcdRefusal, KeyValue, lease_keys};
 use quorate_meta::state::key::prefix_end;
 
 use super::registration::{LEASE, LEASE_SECONDS};
+use super::stored::KeyReader;
 use crate::coordinator::Coordinator;
 use crate::leader::Scope;
 use quorate_etcd_server::{EtcdError, EtcdResult, change_as_leader};
 
-/// Keys read at a time, so that no answer is too large.
-const PAGE: i64 = 5000;
-
 /// The keys from one up to another, and up to `most` of them; 0 = all.
 pub(crate) async fn keys_between(
     coordinator: &Coordinator,
-    (from, to): (Vec<u8>, Vec<u8>),
+    range: (Vec<u8>, Vec<u8>),
     most: usize,
 ) -> EtcdResult<Vec<KeyValue>> {
-    let mut request = RangeRequest {
-        key: from.into(),
-        range_end: to.into(),
-        limit: match i64::try_from(most) {
-            Ok(most) if most > 0 => PAGE.min(most),
-            _ => PAGE,
-        },
-        ..Default::default()
-    };
-    let mut found: Vec<KeyValue> = Vec::new();
-    loop {
-        let page = coordinator.etcd().range(request.clone()).await?;
-        found.extend(page.kvs);
-        let Some(last) = found.last().filter(|_| page.more) else {
-            break;
-        };
-        if most > 0 && found.len() >= most {
-            break;
-        }
-        request.key = [&last.key[..], &[0]].concat().into();
-    }
-    if most > 0 {
-        found.truncate(most);
-    }
-    Ok(found)
+    KeyReader::latest(coordinator).between(range, most).await
 }
 
 /// All keys with a prefix.
@@ -53,8 +27,7 @@ pub(crate) async fn keys_below(
     coordinator: &Coordinator,
     prefix: String,
 ) -> EtcdResult<Vec<KeyValue>> {
-    let to = prefix_end(prefix.as_bytes());
-    keys_between(coordinator, (prefix.into(), to), 0).await
+    KeyReader::latest(coordinator).below(&prefix).await
 }
 
 /// The first keys with a prefix that have changed since a revision, without their values. 0 = ever, and 0 = all.

@@ -24,8 +24,15 @@ pub(crate) struct SegmentKeys {
     pub insert_logs: Vec<FieldBinlog>,
     pub stats_logs: Vec<FieldBinlog>,
     pub delete_logs: Vec<FieldBinlog>,
+    pub bm25_logs: Vec<FieldBinlog>,
     pub builds: Vec<SegmentIndex>,
+    /// A later release keeps some of its files at paths that these messages do not show.
+    pub has_other_layout: bool,
 }
+
+/// Why a message with unknown fields cannot be taken over.
+pub(super) const UNKNOWN_FIELDS: &str =
+    "it has fields unknown to this release, so it was written by a Milvus release after 2.3.5";
 
 /// A stored message.
 ///
@@ -35,7 +42,7 @@ pub(crate) fn decode<M: Message + Default>(value: &[u8]) -> Result<M, String> {
     let message = M::decode(value).map_err(|error| format!("it cannot be read: {error}"))?;
     match message.encoded_len() == value.len() {
         true => Ok(message),
-        false => Err("it has fields unknown to this release, so it was written by a Milvus release after 2.3.5".to_owned()),
+        false => Err(UNKNOWN_FIELDS.to_owned()),
     }
 }
 

@@ -19,6 +19,8 @@ pub(crate) mod table {
     pub const STATS_LOGS: &str = "datacoord-meta/statslog";
     /// Delete logs, all as field 0.
     pub const DELETE_LOGS: &str = "datacoord-meta/deltalog";
+    /// BM25 statistics, by field; since Milvus 2.5.
+    pub const BM25_LOGS: &str = "datacoord-meta/bm25log";
     /// Up to where channels are durable.
     pub const CHECKPOINTS: &str = "datacoord-meta/channel-cp";
     /// Whether channels are dropped.

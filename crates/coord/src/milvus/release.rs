@@ -52,6 +52,11 @@ impl OtherRelease {
         !core_of(&self.version).starts_with("2.3.")
     }
 
+    /// Its version.
+    pub fn version(&self) -> &str {
+        &self.version
+    }
+
     /// What is wrong.
     pub fn problem(&self) -> String {
         let Self { session, version } = self;
@@ -105,9 +110,16 @@ pub(super) fn release_of_table(name: &str) -> Option<&'static str> {
 
 /// The obstacle for a segment that a later release has written.
 pub(super) fn check_segment(keys: &SegmentKeys) -> Result<(), String> {
+    release_of_segment(keys).map_or(Ok(()), |(release, evidence)| {
+        Err(written_by(release, evidence))
+    })
+}
+
+/// The first release that can have written a segment, and the evidence, if it is later than the supported one.
+pub(super) fn release_of_segment(keys: &SegmentKeys) -> Option<(&'static str, &'static str)> {
     let segment = &keys.segment;
     let newest_engine = keys.builds.iter().map(|it| it.current_index_version).max();
-    let (release, evidence) = if segment.storage_version != 0 {
+    Some(if segment.storage_version != 0 {
         ("2.6", "it has a storage version")
     } else if has_fields_of_2_5(segment) {
         ("2.5", "it is sorted, or has text, JSON or BM25 statistics")
@@ -118,9 +130,8 @@ pub(super) fn check_segment(keys: &SegmentKeys) -> Result<(), String> {
     } else if newest_engine > Some(ENGINE_VERSION_MAX) {
         ("2.3.6", "its index has an engine version above 1")
     } else {
-        return Ok(());
-    };
-    Err(written_by(release, evidence))
+        return None;
+    })
 }
 
 fn has_fields_of_2_5(segment: &SegmentInfo) -> bool {

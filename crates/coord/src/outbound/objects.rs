@@ -1,12 +1,15 @@
 //! The object store interface that garbage collection uses, behind a trait so that the simulation can replace it. It
-//! lists objects, reads their timestamps and deletes them. The only content that it reads is the ownership marker.
+//! lists objects, reads their timestamps and deletes them. The only content that it reads is the ownership marker, and
+//! the last bytes of Milvus's binlogs.
 
 use std::io::ErrorKind;
+use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use async_trait::async_trait;
+use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream::BoxStream;
 use object_store::path::Path;
@@ -80,6 +83,14 @@ pub trait Objects: Send + Sync + 'static {
     /// As for `delete`; or there is no such object, or the store cannot copy.
     async fn copy(&self, from: &str, _to: &str) -> Result<(), ObjectsError> {
         Err(failed("copy", from, "this store does not support copying"))
+    }
+
+    /// Some bytes of an object; none if it does not exist. Only the Milvus mode needs this.
+    ///
+    /// # Errors
+    /// The store failed, did not answer in time, or cannot read.
+    async fn read(&self, path: &str, _bytes: Range<u64>) -> Result<Option<Bytes>, ObjectsError> {
+        Err(failed("read", path, "this store does not support reading"))
     }
 
     /// The store's own time, in milliseconds since the Unix epoch, by which the ages of objects are judged. To
@@ -318,6 +329,19 @@ impl Objects for StoredObjects {
             }
         };
         self.in_time("copy", from, copying).await
+    }
+
+    async fn read(&self, path: &str, bytes: Range<u64>) -> Result<Option<Bytes>, ObjectsError> {
+        let reading = async {
+            let Place::Object(location) = self.place(path)? else {
+                return Ok(None);
+            };
+            match self.store.get_range(&location, bytes).await {
+                Err(object_store::Error::NotFound { .. }) => Ok(None),
+                read => read.map(Some).map_err(causes),
+            }
+        };
+        self.in_time("read", path, reading).await
     }
 
     async fn now_ms(&self) -> Result<u64, ObjectsError> {

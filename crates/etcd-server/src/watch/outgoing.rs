@@ -1,5 +1,6 @@
 //! Sends responses to the client of one watch stream.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_etcd::WatchAnswer;
@@ -7,6 +8,8 @@ use tokio::sync::mpsc::{self, error::TrySendError};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
+
+use crate::activity::StreamStatus;
 
 /// Bytes of answers that are sent together.
 const TOGETHER_BYTES: usize = 64 << 10;
@@ -24,15 +27,21 @@ pub(super) struct WatchSender {
     stopping: CancellationToken,
     waiting: Vec<WatchAnswer>,
     bytes: usize,
+    pub(super) status: Arc<StreamStatus>,
 }
 
 impl WatchSender {
-    pub(super) fn new(sender: mpsc::Sender<Vec<WatchAnswer>>, stopping: CancellationToken) -> Self {
+    pub(super) fn new(
+        sender: mpsc::Sender<Vec<WatchAnswer>>,
+        stopping: CancellationToken,
+        status: Arc<StreamStatus>,
+    ) -> Self {
         Self {
             sender,
             stopping,
             waiting: Vec::new(),
             bytes: 0,
+            status,
         }
     }
 
@@ -56,8 +65,12 @@ impl WatchSender {
             Ok(()) => return Ok(()),
             Err(TrySendError::Full(waiting) | TrySendError::Closed(waiting)) => waiting,
         };
+        let header = waiting.iter().find_map(|answer| answer.head.header);
+        self.status.set_blocked_at(header.map(|it| it.revision));
         let sent = timeout(STALL_TIMEOUT, self.sender.send(waiting));
-        match self.or_closed(sent).await? {
+        let sent = self.or_closed(sent).await?;
+        self.status.set_blocked_at(None);
+        match sent {
             Ok(Ok(())) => Ok(()),
             Ok(Err(_)) => Err(cancelled_status()),
             Err(_) => Err(Status::unavailable(

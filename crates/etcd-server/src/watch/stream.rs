@@ -117,7 +117,9 @@ where
             self.send_history().await?;
             self.send_progress().await?;
             self.outgoing.flush().await?;
-            let is_behind = self.table.first_unsynced().is_some();
+            let first_unsynced = self.table.first_unsynced();
+            self.outgoing.status.set_history_at(first_unsynced);
+            let is_behind = first_unsynced.is_some();
             tokio::select! {
                 asked = requests.next(), if is_asking => match asked {
                     Some(asked) => self.take(asked).await?,
@@ -207,6 +209,7 @@ where
         } else {
             WatcherGroup::Current
         };
+        self.outgoing.status.add(id, &keys);
         self.table.add(id, Watch::new(request, keys, first), who);
         Ok(id)
     }
@@ -217,6 +220,7 @@ where
         };
         if let Some(keys) = &watch.keys {
             self.follower.remove(id, keys);
+            self.outgoing.status.remove(id);
         }
         let answer = WatchResponse {
             canceled: true,

@@ -57,7 +57,7 @@ impl Caller {
             WatchShare::default(),
             caught_up,
             header,
-            WatchSender::new(sender, stopping.clone()),
+            WatchSender::new(sender, stopping.clone(), Arc::default()),
         );
         let progress_interval = EtcdSettings::default().progress_interval;
         let stream = stream.within(bounds);

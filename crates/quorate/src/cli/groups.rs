@@ -17,7 +17,9 @@ const GROUPS: &[(&str, &[&str])] = &[
     ("Control access", &["certs", "tokens", "whoami", "audit"]),
     (
         "Monitor and troubleshoot",
-        &["console", "events", "history", "check", "inspect", "debug"],
+        &[
+            "doctor", "console", "keys", "events", "history", "check", "inspect", "debug",
+        ],
     ),
     (
         "Work with data",

@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use axum::body::Body;
 use axum::extract::{Request, State};
+use axum::http::uri::Authority;
 use axum::http::{HeaderMap, Method, StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
 use futures::future::poll_fn;
@@ -87,7 +88,7 @@ pub(crate) async fn run(
     let port = listener.local_addr()?.port();
     let replicas = answering.into_iter().chain(silent);
     let addresses = replicas.map(|(address, _)| address).collect();
-    let (link_key, page) = LocalPage::new(client, addresses, port);
+    let (link_key, page) = LocalPage::new(client, addresses);
     let app = axum::Router::new()
         .fallback(answer)
         .with_state(Arc::new(page));
@@ -150,7 +151,6 @@ struct LocalPage {
     addresses: Vec<String>,
     /// The place among the addresses of the replica that answered last.
     current: AtomicUsize,
-    port: u16,
     /// The key in the link, until it is exchanged.
     link_key: Mutex<Option<String>>,
     /// The key of the page.
@@ -159,24 +159,16 @@ struct LocalPage {
 
 impl LocalPage {
     /// The page, and the key for its link.
-    fn new(client: Client, addresses: Vec<String>, port: u16) -> (String, Self) {
+    fn new(client: Client, addresses: Vec<String>) -> (String, Self) {
         let [link_key, key] = [(); 2].map(|()| format!("{:032x}", rand::random::<u128>()));
         let page = Self {
             client,
             addresses,
             current: AtomicUsize::new(0),
-            port,
             link_key: Mutex::new(Some(link_key.clone())),
             key,
         };
         (link_key, page)
-    }
-
-    /// Whether a request names this machine. Names of other pages can lead here, too.
-    fn is_named(&self, headers: &HeaderMap) -> bool {
-        let host = headers.get(header::HOST);
-        let own = ["127.0.0.1", "localhost"].map(|host| format!("{host}:{}", self.port));
-        host.is_some_and(|host| own.iter().any(|own| own.as_bytes() == host.as_bytes()))
     }
 
     /// Whether a request has the page's key.
@@ -274,14 +266,18 @@ impl LocalPage {
     }
 }
 
+/// Whether a request names this machine. A foreign host name can resolve to it, too. `ssh -L` may change the port.
+fn is_for_loopback(headers: &HeaderMap) -> bool {
+    let host = headers.get(header::HOST);
+    let host = host.and_then(|host| Authority::try_from(host.as_bytes()).ok());
+    host.is_some_and(|host| matches!(host.host(), "127.0.0.1" | "[::1]" | "localhost"))
+}
+
 async fn answer(State(page): State<Arc<LocalPage>>, request: Request) -> Response {
     let (method, uri, headers) = (request.method(), request.uri(), request.headers());
-    if !page.is_named(headers) {
-        let problem = format!(
-            "the console is served only at http://127.0.0.1:{}/",
-            page.port
-        );
-        return refuse(StatusCode::FORBIDDEN, &problem);
+    if !is_for_loopback(headers) {
+        let problem = "the Host header must be 127.0.0.1, [::1] or localhost, with any port";
+        return refuse(StatusCode::FORBIDDEN, problem);
     }
     if let Some(file) = console::answer(Sender::Command, method, uri.path(), headers) {
         return file.map(Body::from);
@@ -318,7 +314,7 @@ mod tests {
     /// A page before these replicas, and the key for its link.
     fn page(addresses: &[String]) -> (String, Arc<LocalPage>) {
         let client = Client::new(addresses.to_vec(), ClientOptions::default()).unwrap();
-        let (key, page) = LocalPage::new(client, addresses.to_vec(), 4711);
+        let (key, page) = LocalPage::new(client, addresses.to_vec());
         (key, Arc::new(page))
     }
 
@@ -361,6 +357,13 @@ mod tests {
         assert_eq!(code, 403);
         let (code, text) = ask(&page, (Method::GET, "/"), &[HERE, html], "").await;
         assert!(code == 200 && text.contains("data-through"), "{text}");
+        let forwarded = ("host", "localhost:8080");
+        assert_eq!(
+            ask(&page, (Method::GET, "/"), &[forwarded, html], "")
+                .await
+                .0,
+            200
+        );
         let authorization = format!("Bearer {link_key}");
         let link = ("authorization", &*authorization);
         for headers in [&[HERE][..], &[HERE, link]] {

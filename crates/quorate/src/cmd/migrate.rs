@@ -2,11 +2,9 @@
 
 mod changes;
 mod datacoord;
-mod file;
 mod milvus;
 mod mirror;
 mod signals;
-mod store;
 mod target;
 
 use std::io;
@@ -16,29 +14,23 @@ use std::time::Duration;
 use futures::StreamExt;
 use quorate_etcd::pb::mvccpb::event::EventType;
 use quorate_rpc::proto::quorate::admin::BeginEtcdImportRequest;
-use quorate_rpc::{ChannelOptions, Client, ClientOptions, ClientTls, Retry, TlsFiles};
+use quorate_rpc::{Client, Retry};
 use serde::Serialize;
 
+use super::etcd_file::EtcdFile;
+use super::etcd_store::{EtcdStore, EtcdTls, NO_END, OrderedKeys};
 use super::{admin, refused, status};
 use crate::answer::CommandOutput;
-use crate::context::{Context, endpoint};
+use crate::context::Context;
 use crate::error::{CliError, Exit};
-use file::EtcdFile;
 use mirror::{Equal, Mirror, copy_file};
 use signals::Stage;
-use store::{MigrationStore, NO_END, OrderedKeys};
 use target::{BATCH_BYTES, MigrationTarget, own};
 
-/// The port of an etcd for clients, when no other is named.
-const PORT: u16 = 2379;
 /// Enough for the restart of a member.
 const PATIENCE: Duration = Duration::from_secs(60);
-/// How long one member may take to answer.
-const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long an etcd is watched before its keys are replaced.
 const WATCHED: Duration = Duration::from_secs(3);
-/// etcd disconnects clients that ping more often than every 5 s.
-const PING_INTERVAL: Duration = Duration::from_secs(30);
 
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum Command {
@@ -83,15 +75,8 @@ pub(crate) struct Args {
     /// Exit once both sides are equal and there has been no write for 3 s. Default: run until Ctrl-C
     #[arg(long, conflicts_with = "abandon")]
     until_equal: bool,
-    /// CA certificate for verifying etcd (PEM); enables TLS
-    #[arg(long, value_name = "FILE")]
-    etcd_ca: Option<PathBuf>,
-    /// Client certificate for etcd (PEM)
-    #[arg(long, value_name = "FILE", requires = "etcd_ca")]
-    etcd_cert: Option<PathBuf>,
-    /// Private key of the etcd client certificate (PEM)
-    #[arg(long, value_name = "FILE", requires = "etcd_cert")]
-    etcd_key: Option<PathBuf>,
+    #[command(flatten)]
+    tls: EtcdTls,
 }
 
 #[derive(Debug, Serialize)]
@@ -115,7 +100,7 @@ pub(crate) async fn run(context: &Context, command: Command) -> Result<CommandOu
 async fn copy(context: &Context, args: Args) -> Result<CommandOutput, CliError> {
     let leader = context.client()?;
     let endpoints = endpoints_of(&leader).await?;
-    let cluster = MigrationStore::new(
+    let cluster = EtcdStore::new(
         context.with_endpoints(endpoints.clone()).client()?,
         PATIENCE,
     );
@@ -127,11 +112,8 @@ async fn copy(context: &Context, args: Args) -> Result<CommandOutput, CliError> 
         return answer(&equal, endpoints);
     }
     let given = [&args.from[..], &args.to].concat();
-    let given: Vec<String> = given
-        .iter()
-        .map(|text| endpoint(text.trim(), PORT))
-        .collect();
-    let etcd = MigrationStore::new(etcd_client(&args, &given)?, PATIENCE);
+    let etcd = args.tls.connect(&given, PATIENCE)?;
+    let given = etcd.endpoints();
     let (ours, _) = cluster.head().await.map_err(refused)?;
     let unanswered = |refusal| refused(refusal).context(format!("etcd at {}", given.join(",")));
     let (theirs, their_keys) = etcd.head().await.map_err(unanswered)?;
@@ -189,11 +171,7 @@ fn answer(equal: &Equal, endpoints: Vec<String>) -> Result<CommandOutput, CliErr
 }
 
 /// Copies a file into the cluster, and lets clients in.
-async fn from_file(
-    path: PathBuf,
-    cluster: MigrationStore,
-    leader: Client,
-) -> Result<Equal, CliError> {
+async fn from_file(path: PathBuf, cluster: EtcdStore, leader: Client) -> Result<Equal, CliError> {
     let name = path.display().to_string();
     let opened = tokio::task::spawn_blocking(move || EtcdFile::open(&path)).await;
     let opened = opened.map_err(io::Error::other).and_then(|opened| opened);
@@ -222,7 +200,7 @@ async fn from_file(
 
 /// Refuses to replace the keys of an etcd that programs write to: it may not be the one that was meant. Keys that
 /// expire with their leases are no sign of a program.
-async fn must_be_unused(etcd: &MigrationStore, from: i64) -> Result<(), CliError> {
+async fn must_be_unused(etcd: &EtcdStore, from: i64) -> Result<(), CliError> {
     let mut changes = changes::changes(etcd, from);
     let written = async {
         while let Some(Ok(events)) = changes.next().await {
@@ -285,36 +263,6 @@ async fn endpoints_of(client: &Client) -> Result<Vec<String>, CliError> {
         .hint("set quorate.listen.etcd, for example to 0.0.0.0:2379, and restart the replicas"))
 }
 
-fn etcd_client(args: &Args, endpoints: &[String]) -> Result<Client, CliError> {
-    let files = TlsFiles {
-        ca: args.etcd_ca.clone(),
-        cert: args.etcd_cert.clone(),
-        key: args.etcd_key.clone(),
-    };
-    let is_https = |text: &String| text.trim().starts_with("https://");
-    if files.is_empty() && args.from.iter().chain(&args.to).any(is_https) {
-        let problem = "an endpoint uses https://, but no CA certificate is configured";
-        return Err(CliError::usage(problem)
-            .hint("pass the CA that signed etcd's certificates with --etcd-ca"));
-    }
-    let tls = match files.is_empty() {
-        true => None,
-        false => Some(ClientTls::from_files(&files).map_err(|error| {
-            CliError::failed(error).hint("check --etcd-ca, --etcd-cert and --etcd-key")
-        })?),
-    };
-    let options = ClientOptions {
-        attempt_timeout: ATTEMPT_TIMEOUT,
-        channel: ChannelOptions {
-            keep_alive_interval: PING_INTERVAL,
-            tls,
-            ..ChannelOptions::default()
-        },
-        ..ClientOptions::default()
-    };
-    Ok(Client::new(endpoints.iter().cloned(), options)?)
-}
-
 /// Keeps clients out of the cluster's store, which must be empty or hold an unfinished copy.
 async fn begin(leader: &Client, source: String, revision: i64) -> Result<(), CliError> {
     let request = BeginEtcdImportRequest { source, revision };
@@ -325,7 +273,7 @@ async fn begin(leader: &Client, source: String, revision: i64) -> Result<(), Cli
     begun.await.map(drop).map_err(CliError::from)
 }
 
-async fn abandon(store: MigrationStore, leader: Client) -> Result<CommandOutput, CliError> {
+async fn abandon(store: EtcdStore, leader: Client) -> Result<CommandOutput, CliError> {
     let (head, keys) = store.head().await.map_err(refused)?;
     // The deletion has a revision, too.
     let revision = head.revision + 1;

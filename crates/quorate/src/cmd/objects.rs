@@ -3,9 +3,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use quorate_coord::milvus::doctor::EXAMPLES_MAX;
 use quorate_rpc::Retry;
 use quorate_rpc::proto::milvus::data::MarkSegmentsDroppedRequest;
 use quorate_rpc::proto::quorate::admin::{CheckObjectsRequest, CheckObjectsResponse};
+use quorate_rpc::proto::quorate::doctor::{CollectionStorage, Finding};
 use serde::Serialize;
 
 use super::progress::Progress;
@@ -21,7 +23,7 @@ const PAGE_TIMEOUT: Duration = Duration::from_secs(120);
 const LISTED_MAX: usize = 10_000;
 
 #[derive(Debug, Default, Serialize)]
-struct Report {
+pub(super) struct Report {
     ok: bool,
     segments: u64,
     files: u64,
@@ -63,6 +65,12 @@ async fn page(context: &Context, after_segment_id: i64) -> Result<CheckObjectsRe
 }
 
 pub(super) async fn check(context: &Context) -> Result<CommandOutput, CliError> {
+    let report = report(context).await?;
+    Ok(CommandOutput::new(&report, report.text())?.exit_unless(report.ok, Exit::Failed))
+}
+
+/// Compares all segments of the cluster with the object store.
+pub(super) async fn report(context: &Context) -> Result<Report, CliError> {
     let names = pages::collections(&context.client()?).await?;
     let mut report = Report::default();
     let mut collections: BTreeMap<i64, CollectionView> = BTreeMap::new();
@@ -117,10 +125,37 @@ pub(super) async fn check(context: &Context) -> Result<CommandOutput, CliError> 
     };
     report.collections = collections.into_iter().map(named).collect();
     report.ok = report.damaged_segments == 0;
-    Ok(CommandOutput::new(&report, report.text())?.exit_unless(report.ok, Exit::Failed))
+    Ok(report)
 }
 
 impl Report {
+    /// The damaged segments and the bytes by collection, in the form of `quorate doctor`.
+    pub(super) fn into_findings(self) -> (Option<Finding>, Vec<CollectionStorage>) {
+        let described = |it: &DamagedView| {
+            format!(
+                "segment {} of collection {}: {}",
+                it.segment_id, it.collection_id, it.problem
+            )
+        };
+        let finding = (!self.ok).then(|| Finding {
+            check: "segment-files".to_owned(),
+            severity: "critical".to_owned(),
+            problem: "live segments have missing or truncated files".to_owned(),
+            advice: "Restore the files. `quorate check --objects` lists the segments and the alternatives".to_owned(),
+            count: self.damaged_segments,
+            examples: self.damaged.iter().take(EXAMPLES_MAX).map(described).collect(),
+        });
+        let storage = self.collections.into_iter().map(|it| CollectionStorage {
+            id: it.id,
+            name: it.name,
+            live_bytes: it.live_bytes,
+            dropped_bytes: it.dropped_bytes,
+            unknown_bytes: it.unknown_bytes,
+            not_checked_bytes: 0,
+        });
+        (finding, storage.collect())
+    }
+
     fn text(&self) -> String {
         let columns = [
             TableColumn::Number("id"),

@@ -71,6 +71,8 @@ const COMMANDS: &[(&str, &str, Option<i32>)] = &[
     ("clock count", "", Some(3)),
     ("clock take-back", "", Some(3)),
     ("check", "", Some(3)),
+    ("doctor", "", Some(3)),
+    ("keys", "", Some(3)),
     ("snapshot save", "FOLDER/snapshot", Some(3)),
     ("snapshot list", "FOLDER", Some(0)),
     ("snapshot status", "FOLDER/absent", Some(1)),

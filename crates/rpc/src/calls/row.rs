@@ -1,4 +1,4 @@
-//! The builder for method table entries: start with `reads` or `changes`, then override the defaults.
+//! The builder for method table entries: start with `reads`, `changes` or `routine`, then override the defaults.
 
 use std::time::Duration;
 
@@ -14,10 +14,18 @@ pub(super) const fn reads(path: &'static str, open_to: Allowed) -> Call {
     }
 }
 
-/// Any other call. It is audited if only operators may make it.
+/// A change that programs request continuously, so the audit trail omits it.
+pub(super) const fn routine(path: &'static str, open_to: Allowed, on_milvus: OnMilvus) -> Call {
+    Call {
+        is_audited: false,
+        ..changes(path, open_to, on_milvus)
+    }
+}
+
+/// Any other change. It is audited if a client requests it.
 pub(super) const fn changes(path: &'static str, open_to: Allowed, on_milvus: OnMilvus) -> Call {
     let (answered_by, is_audited) = match open_to {
-        Allowed::Roles(roles) => (AnsweredBy::Leader, roles.is_empty()),
+        Allowed::Roles(_) => (AnsweredBy::Leader, true),
         // Each replica answers the first itself; the clients' port does not serve the second.
         Allowed::Everybody | Allowed::Replicas => (AnsweredBy::Receiver, false),
     };
@@ -31,6 +39,7 @@ pub(super) const fn changes(path: &'static str, open_to: Allowed, on_milvus: OnM
         only_reads: false,
         may_be_stale: false,
         is_audited,
+        is_routine_for_programs: false,
         keeps_bounds: false,
         has_slow_caller: false,
         sends_stream: false,
@@ -80,16 +89,13 @@ impl Call {
         Self { timeout, ..self }
     }
 
-    /// It is audited although others than operators may make it.
-    pub(super) const fn audited(self) -> Self {
-        let is_audited = true;
-        Self { is_audited, ..self }
-    }
-
-    /// It is not audited although only operators may make it.
-    pub(super) const fn not_audited(self) -> Self {
-        let is_audited = false;
-        Self { is_audited, ..self }
+    /// Programs request it continuously, so it is audited only if an operator does.
+    pub(super) const fn routine_for_programs(self) -> Self {
+        let is_routine_for_programs = true;
+        Self {
+            is_routine_for_programs,
+            ..self
+        }
     }
 
     /// Its caller's role may be bound to keys. The method checks that the request names no others, or there are no keys

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use super::Call;
 use super::OnMilvus::{self, Rejected, ThroughMilvus};
-use super::row::{changes, reads};
+use super::row::{changes, reads, routine};
 use crate::access::{Allowed, Role};
 
 const EVERYBODY: Allowed = Allowed::Everybody;
@@ -38,19 +38,20 @@ const MOVE_TIMEOUT: Duration = Duration::from_secs(120);
 pub(super) static CALLS: &[Call] = &[
     reads("/milvus.proto.data.DataCoord/GetComponentStates", ANY_ROLE).local(),
     // A data node asks for segments when it imports files.
-    changes(
+    routine(
         "/milvus.proto.data.DataCoord/AssignSegmentID",
         WRITER_NODE,
         ALLOWED,
     )
     .brief(),
     changes("/milvus.proto.data.DataCoord/Flush", WRITER, ALLOWED)
+        .routine_for_programs()
         .post("/api/v1/flush", "Flush a collection")
         .needs(&["collection_id"]),
     reads("/milvus.proto.data.DataCoord/GetFlushState", READER)
         .anywhere()
         .get("/api/v1/flush", "Check whether a flush is complete"),
-    changes(
+    routine(
         "/milvus.proto.data.DataCoord/SaveBinlogPaths",
         NODE,
         ALLOWED,
@@ -64,35 +65,33 @@ pub(super) static CALLS: &[Call] = &[
     reads("/milvus.proto.data.DataCoord/GetRecoveryInfoV2", READER)
         .anywhere()
         .or_stale(),
-    changes(
+    routine(
         "/milvus.proto.data.DataCoord/DropVirtualChannel",
         NODE,
         ALLOWED,
     ),
-    changes(
+    routine(
         "/milvus.proto.data.DataCoord/WatchChannels",
         WRITER,
         ALLOWED,
     ),
-    changes(
+    routine(
         "/milvus.proto.data.DataCoord/ReportDataNodeTtMsgs",
         NODE,
         ALLOWED,
     )
     .brief(),
-    changes(
+    routine(
         "/milvus.proto.data.DataCoord/UpdateChannelCheckpoint",
         NODE,
         ALLOWED,
     )
     .brief(),
-    // Proxies pass it on for their users. It keeps all data nodes busy, and an operator wants to know who asked for that.
     changes(
         "/milvus.proto.data.DataCoord/ManualCompaction",
         WRITER,
         ALLOWED,
     )
-    .audited()
     .post("/api/v1/compaction", "Compact a collection")
     .needs(&["collection_id", "collection_name"])
     .renamed(&[("compaction_plan_count", "plan_count")]),
@@ -121,7 +120,10 @@ pub(super) static CALLS: &[Call] = &[
     // While a build is open, the leader alone knows what is in its way. It then answers all that tell of that.
     reads("/milvus.proto.data.DataCoord/DescribeIndex", READER)
         .anywhere()
-        .or_stale(),
+        .or_stale()
+        .get("/api/v1/indexes", "List a collection's indexes")
+        .needs(&["collection_id"])
+        .long_as_text(),
     reads("/milvus.proto.data.DataCoord/GetIndexState", READER).anywhere(),
     reads("/milvus.proto.data.DataCoord/GetSegmentIndexState", READER).anywhere(),
     reads("/milvus.proto.data.DataCoord/GetIndexInfos", READER)
@@ -165,18 +167,18 @@ pub(super) static CALLS: &[Call] = &[
         .or_stale(),
     reads("/milvus.proto.data.DataCoord/GetFlushAllState", READER).anywhere(),
     // RootCoord passes bulk inserts on, and ends them; data nodes carry them out.
-    changes("/milvus.proto.data.DataCoord/Import", WRITER, ALLOWED),
-    changes(
+    routine("/milvus.proto.data.DataCoord/Import", WRITER, ALLOWED),
+    routine(
         "/milvus.proto.data.DataCoord/UpdateSegmentStatistics",
         NODE,
         ALLOWED,
     ),
-    changes(
+    routine(
         "/milvus.proto.data.DataCoord/SaveImportSegment",
         NODE,
         ALLOWED,
     ),
-    changes(
+    routine(
         "/milvus.proto.data.DataCoord/UnsetIsImportingState",
         WRITER,
         ALLOWED,
@@ -193,7 +195,7 @@ pub(super) static CALLS: &[Call] = &[
         ALLOWED,
     ),
     // RootCoord passes on what users change of a collection.
-    changes(
+    routine(
         "/milvus.proto.data.DataCoord/BroadcastAlteredCollection",
         WRITER,
         ALLOWED,
@@ -281,21 +283,21 @@ pub(super) static CALLS: &[Call] = &[
     )
     .post("/api/v1/indexes/{name}/restore", "Restore a dropped index")
     .needs(&["collection_id"]),
-    changes("/quorate.oracle.v1.Oracle/AllocId", WRITER_NODE, UNRELATED).brief(),
-    changes(
+    routine("/quorate.oracle.v1.Oracle/AllocId", WRITER_NODE, UNRELATED).brief(),
+    routine(
         "/quorate.oracle.v1.Oracle/AllocTimestamp",
         WRITER_NODE,
         UNRELATED,
     )
     .brief(),
-    changes("/quorate.node.v1.Nodes/Register", NODE, UNRELATED),
-    changes("/quorate.node.v1.Nodes/Heartbeat", NODE, UNRELATED).brief(),
+    routine("/quorate.node.v1.Nodes/Register", NODE, UNRELATED),
+    routine("/quorate.node.v1.Nodes/Heartbeat", NODE, UNRELATED).brief(),
     reads("/quorate.node.v1.Nodes/GetCoverage", ANY_ROLE).anywhere(),
-    changes("/quorate.meta.v1.Meta/Put", WRITER, UNRELATED).brief(),
+    routine("/quorate.meta.v1.Meta/Put", WRITER, UNRELATED).brief(),
     reads("/quorate.meta.v1.Meta/Get", READER)
         .anywhere()
         .brief(),
-    changes("/quorate.meta.v1.Meta/CompareAndSet", WRITER, UNRELATED).brief(),
+    routine("/quorate.meta.v1.Meta/CompareAndSet", WRITER, UNRELATED).brief(),
     reads("/quorate.meta.v1.Meta/List", READER).anywhere(),
     reads("/quorate.handoff.v1.Handoff/Watch", READER).local(),
     reads("/quorate.admin.v1.Admin/Status", ANY_ROLE)
@@ -373,7 +375,7 @@ pub(super) static CALLS: &[Call] = &[
     .post("/api/v1/leader/transfer", "Transfer leadership"),
     changes("/quorate.admin.v1.Admin/ReloadConfig", OPERATOR, UNRELATED).local(),
     // Only operators may, because it is expensive: every replica hashes its state.
-    changes("/quorate.admin.v1.Admin/MarkCheck", OPERATOR, UNRELATED).not_audited(),
+    routine("/quorate.admin.v1.Admin/MarkCheck", OPERATOR, UNRELATED),
     reads("/quorate.admin.v1.Admin/GetCheck", READER).local(),
     // The caller may have to wait for a disk, or for another service, between two pieces.
     changes("/quorate.admin.v1.Admin/SaveSnapshot", OPERATOR, UNRELATED)
@@ -385,7 +387,7 @@ pub(super) static CALLS: &[Call] = &[
         UNRELATED,
     ),
     // Thousands follow a BeginEtcdImport, which is audited.
-    changes("/quorate.admin.v1.Admin/ImportEtcd", OPERATOR, UNRELATED).not_audited(),
+    routine("/quorate.admin.v1.Admin/ImportEtcd", OPERATOR, UNRELATED),
     changes("/quorate.admin.v1.Admin/MoveMilvus", OPERATOR, ALLOWED).within(MOVE_TIMEOUT),
     changes("/quorate.admin.v1.Admin/CreateToken", OPERATOR, UNRELATED),
     changes("/quorate.admin.v1.Admin/RevokeToken", OPERATOR, UNRELATED),
@@ -420,6 +422,44 @@ pub(super) static CALLS: &[Call] = &[
         .within_bounds()
         .local()
         .get("/api/v1/whoami", "Get the caller's identity and role"),
+    reads("/quorate.keys.v1.Keys/GetUsage", READER)
+        .within_bounds()
+        .anywhere()
+        .or_stale()
+        .get(
+            "/api/v1/keys/usage",
+            "Get the size and growth of key prefixes",
+        )
+        .long_as_text(),
+    reads("/quorate.keys.v1.Keys/GetActivity", READER)
+        .within_bounds()
+        .local()
+        .get("/api/v1/keys/activity", "List writers and watchers of keys")
+        .long_as_text(),
+    reads("/quorate.keys.v1.Keys/ListLeases", READER)
+        .within_bounds()
+        .get("/api/v1/keys/leases", "List leases and locks")
+        .long_as_text(),
+    reads("/quorate.keys.v1.Keys/ListKeys", READER)
+        .within_bounds()
+        .anywhere()
+        .or_stale()
+        .get("/api/v1/keys", "List one level of keys")
+        .long_as_text(),
+    reads("/quorate.keys.v1.Keys/GetKey", READER)
+        .within_bounds()
+        .anywhere()
+        .or_stale()
+        .get("/api/v1/key", "Get a key's revisions or value")
+        .needs(&["key"])
+        .long_as_text(),
+    reads("/quorate.doctor.v1.Doctor/Examine", READER)
+        .or_stale()
+        .get("/api/v1/doctor", "Check the cluster")
+        .long_as_text(),
+    reads("/quorate.doctor.v1.Doctor/ExamineMilvus", READER)
+        .get("/api/v1/doctor/milvus", "Check Milvus's metadata")
+        .long_as_text(),
     // etcd's API.
 
     // Who calls it has no token yet.
@@ -433,34 +473,34 @@ pub(super) static CALLS: &[Call] = &[
         .within_bounds()
         .local()
         .gateway(&["kv/range"]),
-    changes("/etcdserverpb.KV/Put", WRITER, UNRELATED)
+    routine("/etcdserverpb.KV/Put", WRITER, UNRELATED)
         .within_bounds()
         .brief()
         .gateway(&["kv/put"]),
-    changes("/etcdserverpb.KV/DeleteRange", WRITER, UNRELATED)
+    routine("/etcdserverpb.KV/DeleteRange", WRITER, UNRELATED)
         .within_bounds()
         .gateway(&["kv/deleterange"]),
     // Either branch may write.
-    changes("/etcdserverpb.KV/Txn", WRITER, UNRELATED)
+    routine("/etcdserverpb.KV/Txn", WRITER, UNRELATED)
         .within_bounds()
         .gateway(&["kv/txn"]),
     // Kubernetes does it every five minutes.
-    changes("/etcdserverpb.KV/Compact", WRITER, UNRELATED)
+    routine("/etcdserverpb.KV/Compact", WRITER, UNRELATED)
         .within_bounds()
         .gateway(&["kv/compaction"]),
     reads("/etcdserverpb.Watch/Watch", READER)
         .within_bounds()
         .local()
         .gateway(&["watch"]),
-    changes("/etcdserverpb.Lease/LeaseGrant", WRITER, UNRELATED)
+    routine("/etcdserverpb.Lease/LeaseGrant", WRITER, UNRELATED)
         .within_bounds()
         .brief()
         .gateway(&["lease/grant"]),
-    changes("/etcdserverpb.Lease/LeaseRevoke", WRITER, UNRELATED)
+    routine("/etcdserverpb.Lease/LeaseRevoke", WRITER, UNRELATED)
         .within_bounds()
         .gateway(&["lease/revoke", "kv/lease/revoke"]),
     // The replica that gets it asks the leader for each renewal.
-    changes("/etcdserverpb.Lease/LeaseKeepAlive", WRITER, UNRELATED)
+    routine("/etcdserverpb.Lease/LeaseKeepAlive", WRITER, UNRELATED)
         .within_bounds()
         .local()
         .gateway(&["lease/keepalive"]),
@@ -469,25 +509,25 @@ pub(super) static CALLS: &[Call] = &[
         .gateway(&["lease/timetolive", "kv/lease/timetolive"]),
     reads("/etcdserverpb.Lease/LeaseLeases", READER).gateway(&["lease/leases", "kv/lease/leases"]),
     // The replica that gets these two waits with the caller. The leader makes their changes.
-    changes("/v3lockpb.Lock/Lock", WRITER, UNRELATED)
+    routine("/v3lockpb.Lock/Lock", WRITER, UNRELATED)
         .within_bounds()
         .local()
         .waiting()
         .gateway(&["lock/lock"]),
-    changes("/v3electionpb.Election/Campaign", WRITER, UNRELATED)
+    routine("/v3electionpb.Election/Campaign", WRITER, UNRELATED)
         .within_bounds()
         .local()
         .waiting()
         .gateway(&["election/campaign"]),
-    changes("/v3lockpb.Lock/Unlock", WRITER, UNRELATED)
+    routine("/v3lockpb.Lock/Unlock", WRITER, UNRELATED)
         .within_bounds()
         .brief()
         .gateway(&["lock/unlock"]),
-    changes("/v3electionpb.Election/Proclaim", WRITER, UNRELATED)
+    routine("/v3electionpb.Election/Proclaim", WRITER, UNRELATED)
         .within_bounds()
         .brief()
         .gateway(&["election/proclaim"]),
-    changes("/v3electionpb.Election/Resign", WRITER, UNRELATED)
+    routine("/v3electionpb.Election/Resign", WRITER, UNRELATED)
         .within_bounds()
         .brief()
         .gateway(&["election/resign"]),
@@ -560,6 +600,7 @@ pub(super) static CALLS: &[Call] = &[
     reads("/quorate.peer.v1.Peer/ReadIndex", REPLICAS),
     changes("/quorate.peer.v1.Peer/RenewLease", REPLICAS, UNRELATED),
     changes("/quorate.peer.v1.Peer/Withdraw", REPLICAS, UNRELATED),
+    reads("/quorate.peer.v1.Peer/Activity", REPLICAS),
     // Data nodes' ports.
     reads("/milvus.proto.data.DataNode/GetComponentStates", REPLICAS),
     changes(
@@ -613,19 +654,19 @@ pub(super) static CALLS: &[Call] = &[
         REPLICAS,
         ALLOWED,
     ),
-    changes(
+    routine(
         "/quorate.node.v1.Rows/Insert",
         WRITER,
         ThroughMilvus("use Milvus's insert"),
     )
     .local(),
-    changes(
+    routine(
         "/quorate.node.v1.Rows/Delete",
         WRITER,
         ThroughMilvus("use Milvus's delete"),
     )
     .local(),
-    changes("/quorate.node.v1.Rows/Sync", WRITER, UNRELATED).local(),
+    routine("/quorate.node.v1.Rows/Sync", WRITER, UNRELATED).local(),
     // The port of a Milvus's RootCoord.
     changes(
         "/milvus.proto.rootcoord.RootCoord/AllocTimestamp",
@@ -689,8 +730,8 @@ pub(crate) const MISSING_SERVICES: [MissingService; 1] = [MissingService {
 
 /// A method of such a service, or a missing method of a service that exists. Callers of any role are told that it is
 /// not implemented, as clients of Milvus and etcd expect.
-pub(super) static MISSING: Call = changes("", ANY_ROLE, UNRELATED).within_bounds().local();
+pub(super) static MISSING: Call = routine("", ANY_ROLE, UNRELATED).within_bounds().local();
 /// A path that nobody serves.
-pub(super) static UNKNOWN: Call = changes("", OPERATOR, UNRELATED).local().not_audited();
+pub(super) static UNKNOWN: Call = routine("", OPERATOR, UNRELATED).local();
 /// The same, asked for by an HTTP method that changes nothing.
 pub(super) static UNKNOWN_PAGE: Call = reads("", OPERATOR).local();

@@ -19,9 +19,14 @@ use tonic::{Request, Response, Status};
 use tonic_prost::ProstDecoder;
 
 use super::{Encode, MessageCodec, encode, process_message, settings};
+use crate::audit::{Audit, AuditedRequest};
 use crate::budget::CallMemory;
 
-struct Outgoing(Box<dyn Encode>);
+trait AnyMessage: Encode + Any {}
+
+impl<T: Message + 'static> AnyMessage for T {}
+
+struct Outgoing(Box<dyn AnyMessage>);
 
 impl Outgoing {
     fn new<T: Message + 'static>(message: T) -> Self {
@@ -131,7 +136,24 @@ impl UnaryService<Incoming> for Handler {
         {
             return std::future::ready(Err(excess)).boxed();
         }
-        self.0(request)
+        let Some(Audit { call, auditor }) = request.extensions().get() else {
+            return self.0(request);
+        };
+        let recorded = auditor.begin(&AuditedRequest {
+            call,
+            extensions: request.extensions(),
+            headers: request.metadata().as_ref(),
+            message: &*request.get_ref().0,
+        });
+        // It does nothing until it is polled.
+        let executed = self.0(request);
+        Box::pin(async move {
+            let record_outcome = recorded.await?;
+            let response = executed.await;
+            let outcome = response.as_ref().map(|it| &*it.get_ref().0 as &dyn Any);
+            record_outcome(outcome).await;
+            response
+        })
     }
 }
 

@@ -150,6 +150,13 @@ impl Peer for Echo {
         Err(Status::unimplemented("the cluster tests cover it"))
     }
 
+    async fn activity(
+        &self,
+        _: Request<ActivityRequest>,
+    ) -> Result<Response<ActivityResponse>, Status> {
+        Err(Status::unimplemented("the cluster tests cover it"))
+    }
+
     async fn health(&self, _: Request<HealthRequest>) -> Result<Response<HealthResponse>, Status> {
         Ok(Response::new(HealthResponse::default()))
     }

@@ -1,32 +1,30 @@
 //! Describes operators' actions for the audit trail.
 
+use std::any::Any;
+
 use quorate_etcd::api;
 use quorate_rpc::proto::milvus::data::{
-    GcControlRequest, MarkSegmentsDroppedRequest, SetSegmentStateRequest,
+    FlushRequest, FlushResponse, GcControlRequest, MarkSegmentsDroppedRequest,
+    SetSegmentStateRequest, SetSegmentStateResponse,
 };
-use quorate_rpc::proto::milvus::milvus::ManualCompactionRequest;
+use quorate_rpc::proto::milvus::index::{CreateIndexRequest, DropIndexRequest};
+use quorate_rpc::proto::milvus::milvus::{ManualCompactionRequest, ManualCompactionResponse};
 use quorate_rpc::proto::quorate::admin;
 use quorate_rpc::proto::quorate::collection::{
-    AlterCollectionRequest, DropCollectionRequest, DropPartitionRequest, RestoreCollectionRequest,
-    RestorePartitionRequest,
+    AlterCollectionRequest, CreateCollectionRequest, CreatePartitionRequest, DropCollectionRequest,
+    DropPartitionRequest, RestoreCollectionRequest, RestoreIndexRequest, RestorePartitionRequest,
 };
+use quorate_rpc::status;
+use tonic::Status;
 
 /// Segments that are named of many.
 const SEGMENTS_NAMED: usize = 10;
 
-/// A request of an operator.
-pub(crate) trait Action {
-    /// What it is about in a few words: ids and names, no secrets.
-    fn about(&self) -> String;
-}
-
-macro_rules! actions {
-    ($($request:ty, |$it:ident| $about:expr;)*) => {
-        $(impl Action for $request {
-            fn about(&self) -> String {
-                let $it = self;
-                ToString::to_string(&$about)
-            }
+/// Returns from the function if the message has one of these types.
+macro_rules! by_type {
+    ($message:ident; $($type:ty, |$it:ident| $text:expr;)*) => {
+        $(if let Some($it) = $message.downcast_ref::<$type>() {
+            return ToString::to_string(&$text);
         })*
     };
 }
@@ -47,7 +45,7 @@ fn renamed(new_name: &str) -> String {
     }
 }
 
-/// A collection, and the changes of its settings.
+/// The changes of a collection's settings.
 fn altered(request: &AlterCollectionRequest) -> String {
     let set = request.properties.iter();
     let set = set.map(|pair| format!("{}={}", pair.key, pair.value));
@@ -56,8 +54,7 @@ fn altered(request: &AlterCollectionRequest) -> String {
         .iter()
         .map(|key| format!("without {key}"));
     let changes: Vec<String> = set.chain(unset).collect();
-    let collection = named("collection", &request.name, request.id);
-    format!("{collection}: {}", changes.join(", "))
+    changes.join(", ")
 }
 
 fn addresses(members: &[admin::Replica]) -> String {
@@ -82,69 +79,114 @@ fn segments(ids: &[i64]) -> String {
     }
 }
 
-/// Garbage collection of one collection, or all.
-fn collected(id: i64) -> String {
-    if id == 0 {
-        "for all collections".to_owned()
-    } else {
-        format!("for collection {id}")
+/// What a request is about in a few words: IDs and names, no secrets. `name_of` finds the name of a collection.
+pub(super) fn about(request: &dyn Any, name_of: &dyn Fn(i64) -> Option<String>) -> String {
+    let collection = |name: &str, id: i64| match name_of(id).filter(|it| !it.is_empty()) {
+        Some(known) if name.is_empty() => format!("collection {known} ({id})"),
+        _ => named("collection", name, id),
+    };
+    let part =
+        |what: String, collection_id: i64| format!("{what} of {}", collection("", collection_id));
+    let collected = |id: i64| match id {
+        0 => "for all collections".to_owned(),
+        id => format!("for {}", collection("", id)),
+    };
+    by_type! { request;
+        CreateCollectionRequest, |it| format!("collection {}", it.name);
+        AlterCollectionRequest, |it| format!("{}: {}", collection(&it.name, it.id), altered(it));
+        DropCollectionRequest, |it| collection(&it.name, it.id);
+        RestoreCollectionRequest, |it| collection(&it.name, it.id) + &renamed(&it.new_name);
+        CreatePartitionRequest, |it| part(it.name.clone(), it.collection_id);
+        DropPartitionRequest, |it| part(it.name.clone(), it.collection_id);
+        RestorePartitionRequest, |it| part(named("partition", &it.name, it.id), it.collection_id) + &renamed(&it.new_name);
+        CreateIndexRequest, |it| part(format!("index {}", it.index_name), it.collection_id);
+        DropIndexRequest, |it| match it.index_name.as_str() {
+            "" => part("indexes".to_owned(), it.collection_id),
+            name => part(format!("index {name}"), it.collection_id),
+        };
+        RestoreIndexRequest, |it| part(named("index", &it.name, it.id), it.collection_id) + &renamed(&it.new_name);
+        FlushRequest, |it| collection("", it.collection_id);
+        ManualCompactionRequest, |it| collection(&it.collection_name, it.collection_id);
+        GcControlRequest, |it| it.command().as_str_name();
+        SetSegmentStateRequest, |it| format!("segment {} to {}", it.segment_id, it.new_state().as_str_name());
+        MarkSegmentsDroppedRequest, |it| segments(&it.segment_ids);
+        admin::InitRequest, |it| addresses(&it.members);
+        admin::DrainNodeRequest, |it| format!("data node {}", it.node_id);
+        admin::UndrainNodeRequest, |it| format!("data node {}", it.node_id);
+        admin::RunGcRequest, |it| if it.orphans { "with orphans" } else { "" };
+        admin::PauseGcRequest, |it| format!("{} s {}", it.seconds, collected(it.collection_id));
+        admin::ResumeGcRequest, |it| format!("{} {}", it.ticket, collected(it.collection_id)).trim_start().to_owned();
+        admin::AdoptStoreRequest, |it| match it.from_cluster_id.as_str() {
+            "" => String::new(),
+            cluster if it.force => format!("from cluster {cluster}, by force"),
+            cluster => format!("from cluster {cluster}"),
+        };
+        admin::AddMemberRequest, |it| it.peer_address;
+        admin::PromoteMemberRequest, |it| format!("node {}", it.node_id);
+        admin::RemoveMemberRequest, |it| format!("node {}", it.node_id);
+        admin::UpdateMemberRequest, |it| format!("node {} at {}", it.node_id, it.peer_address);
+        admin::FindMembersRequest, |it| addresses(&it.members);
+        admin::TransferLeaderRequest, |it| match it.node_id {
+            0 => String::new(),
+            node => format!("to node {node}"),
+        };
+        api::MoveLeaderRequest, |it| format!("to node {}", it.target_id);
+        admin::BeginEtcdImportRequest, |it| match it.source.as_str() {
+            "" => String::new(),
+            source => format!("from {source}"),
+        };
+        admin::MoveMilvusRequest, |it| match (it.back, it.dry_run) {
+            (true, _) => "back",
+            (false, true) => "dry run",
+            (false, false) => "",
+        };
+        admin::CreateTokenRequest, |it| match it.key_prefixes.join(" ") {
+            keys if keys.is_empty() => format!("{} ({})", it.name, it.role),
+            keys => format!("{} ({} for {keys})", it.name, it.role),
+        };
+        admin::RevokeTokenRequest, |it| named("id", &it.name, it.id).trim_start_matches("id ").to_owned();
+    }
+    String::new()
+}
+
+/// How a request ended, by its response or its error.
+pub(super) fn outcome(response: Result<&dyn Any, &Status>) -> String {
+    let response = match response {
+        Ok(response) => response,
+        Err(status) => return format!("failed: {}", status.message()),
+    };
+    by_type! { response;
+        quorate_rpc::proto::milvus::common::Status, |it| in_body(it);
+        FlushResponse, |it| in_body(it);
+        ManualCompactionResponse, |it| in_body(it);
+        SetSegmentStateResponse, |it| in_body(it);
+        admin::ReloadConfigResponse, |it| reloaded(it);
+        admin::MoveMilvusResponse, |it| match it.progress.as_ref().map(|progress| progress.step()) {
+            Some(admin::MilvusMoveStep::Done) => "done",
+            _ => "started",
+        };
+    }
+    "done".to_owned()
+}
+
+/// The outcome of a Milvus method, which has its error in the response.
+fn in_body(response: &impl status::MilvusReply) -> String {
+    match response.status().map_or(Ok(()), status::check) {
+        Ok(()) => "done".to_owned(),
+        Err(refusal) => format!("failed: {}", refusal.reason),
     }
 }
 
-actions! {
-    AlterCollectionRequest, |it| altered(it);
-    DropCollectionRequest, |it| named("collection", &it.name, it.id);
-    DropPartitionRequest, |it| format!("{} of collection {}", it.name, it.collection_id);
-    RestoreCollectionRequest, |it| named("collection", &it.name, it.id) + &renamed(&it.new_name);
-    RestorePartitionRequest, |it| format!(
-        "{} of collection {}{}",
-        named("partition", &it.name, it.id),
-        it.collection_id,
-        renamed(&it.new_name)
-    );
-    ManualCompactionRequest, |it| named("collection", &it.collection_name, it.collection_id);
-    GcControlRequest, |it| it.command().as_str_name();
-    SetSegmentStateRequest, |it| format!("segment {} to {}", it.segment_id, it.new_state().as_str_name());
-    MarkSegmentsDroppedRequest, |it| segments(&it.segment_ids);
-    admin::InitRequest, |it| addresses(&it.members);
-    admin::DrainNodeRequest, |it| format!("data node {}", it.node_id);
-    admin::UndrainNodeRequest, |it| format!("data node {}", it.node_id);
-    admin::RunGcRequest, |it| if it.orphans { "with orphans" } else { "" };
-    admin::PauseGcRequest, |it| format!("{} s {}", it.seconds, collected(it.collection_id));
-    admin::ResumeGcRequest, |it| format!("{} {}", it.ticket, collected(it.collection_id)).trim_start().to_owned();
-    admin::AdoptStoreRequest, |it| match it.from_cluster_id.as_str() {
-        "" => String::new(),
-        cluster if it.force => format!("from cluster {cluster}, by force"),
-        cluster => format!("from cluster {cluster}"),
-    };
-    admin::CountClockJumpRequest, |_it| "";
-    admin::TakeBackClockJumpRequest, |_it| "";
-    admin::AddMemberRequest, |it| it.peer_address;
-    admin::PromoteMemberRequest, |it| format!("node {}", it.node_id);
-    admin::RemoveMemberRequest, |it| format!("node {}", it.node_id);
-    admin::UpdateMemberRequest, |it| format!("node {} at {}", it.node_id, it.peer_address);
-    admin::FindMembersRequest, |it| addresses(&it.members);
-    admin::TransferLeaderRequest, |it| match it.node_id {
-        0 => String::new(),
-        node => format!("to node {node}"),
-    };
-    admin::ReloadConfigRequest, |_it| "";
-    api::MoveLeaderRequest, |it| format!("to node {}", it.target_id);
-    admin::SaveSnapshotRequest, |_it| "";
-    admin::BeginEtcdImportRequest, |it| match it.source.as_str() {
-        "" => String::new(),
-        source => format!("from {source}"),
-    };
-    admin::MoveMilvusRequest, |it| match (it.back, it.dry_run) {
-        (true, _) => "back",
-        (false, true) => "dry run",
-        (false, false) => "",
-    };
-    admin::CreateTokenRequest, |it| match it.key_prefixes.join(" ") {
-        keys if keys.is_empty() => format!("{} ({})", it.name, it.role),
-        keys => format!("{} ({} for {keys})", it.name, it.role),
-    };
-    admin::RevokeTokenRequest, |it| named("id", &it.name, it.id).trim_start_matches("id ").to_owned();
+fn reloaded(response: &admin::ReloadConfigResponse) -> String {
+    let changes = response.changed.iter();
+    let changes: Vec<String> = changes
+        .map(|it| format!("{} from {} to {}", it.key, it.from, it.to))
+        .collect();
+    match (response.problems.first(), changes.is_empty()) {
+        (Some(problem), _) => format!("failed: {problem}"),
+        (None, true) => "no settings changed".to_owned(),
+        (None, false) => format!("changed {}", changes.join("; ")),
+    }
 }
 
 #[cfg(test)]
@@ -157,19 +199,19 @@ mod tests {
             name: "docs".into(),
             id: 0,
         };
-        assert_eq!(drop.about(), "collection docs");
-        assert_eq!(admin::RunGcRequest::default().about(), "");
+        assert_eq!(about(&drop, &|_| None), "collection docs");
+        assert_eq!(about(&admin::RunGcRequest::default(), &|_| None), "");
         let revoke = admin::RevokeTokenRequest {
             id: 7,
             ..Default::default()
         };
-        assert_eq!(revoke.about(), "7");
+        assert_eq!(about(&revoke, &|_| None), "7");
         let mut drop = MarkSegmentsDroppedRequest {
             segment_ids: vec![5, 6],
             ..Default::default()
         };
-        assert_eq!(drop.about(), "segments 5, 6");
+        assert_eq!(about(&drop, &|_| None), "segments 5, 6");
         drop.segment_ids = (1..=12).collect();
-        assert!(drop.about().ends_with(" 9, 10 and 2 more"));
+        assert!(about(&drop, &|_| None).ends_with(" 9, 10 and 2 more"));
     }
 }

@@ -161,13 +161,43 @@ impl Key {
 
     /// The default value; in brackets what applies if there is none.
     pub fn default_text(&self) -> String {
-        let config = Config::default();
+        self.text_in(&Config::default())
+    }
+
+    /// Whether all replicas should have the same value. Addresses, paths, secrets and resource limits may differ.
+    pub(super) fn is_shared(&self) -> bool {
+        const OF_ONE_REPLICA: [&str; 18] = [
+            "access.hosts",
+            "access.operatorToken",
+            "advertise.",
+            "calls.memory",
+            "client.",
+            "cluster.",
+            "connections",
+            "dataDir",
+            "disk.",
+            "etcd.clientApi",
+            "etcd.insecure",
+            "listen.",
+            "name",
+            "objectStore.",
+            "peer.",
+            "raft.logBytes",
+            "snapshot.target",
+            "snapshot.transferRate",
+        ];
+        let own = self.name.strip_prefix("quorate.");
+        own.is_none_or(|name| !OF_ONE_REPLICA.iter().any(|it| name.starts_with(it)))
+    }
+
+    /// The value in a configuration, spelled the same way however it was given.
+    pub(super) fn text_in(&self, config: &Config) -> String {
         let text = match self.field {
             Field::Planner(property) => {
                 let value = property.of(&config.policy.plan);
                 value.map_or_else(String::new, |value| property.unit.show(value))
             }
-            Field::Replica { show, .. } => show(&config),
+            Field::Replica { show, .. } => show(config),
         };
         match text.is_empty() {
             true => format!("({})", self.unset),

@@ -1,5 +1,6 @@
 //! The settings of a running replica. A reload that contains an error changes nothing.
 
+use std::collections::HashMap;
 use std::ffi::OsString;
 use std::path::PathBuf;
 
@@ -88,6 +89,17 @@ impl Running {
     /// Every setting with its value; secrets are not shown.
     pub fn list(&self) -> Vec<Setting> {
         self.state.lock().loaded.settings().collect()
+    }
+
+    /// The settings that all replicas should share, by key, if they differ from their defaults.
+    pub fn shared(&self) -> HashMap<String, String> {
+        let (config, defaults) = (&self.state.lock().loaded.config, Config::default());
+        let changed = KEYS
+            .iter()
+            .filter(|key| !key.is_same(config, &defaults) && key.is_shared());
+        changed
+            .map(|key| (key.name.to_owned(), key.text_in(config)))
+            .collect()
     }
 
     /// For the log: what may not work, and what has no effect.

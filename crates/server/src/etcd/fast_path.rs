@@ -194,7 +194,14 @@ impl SmallCalls {
             LeaderLocation::Here if self.services.has_large_response(&small) => {
                 return call.reply.pass_on(call.request);
             }
-            LeaderLocation::Here => self.services.answer_small(small, keys).await,
+            LeaderLocation::Here => {
+                let sent = Sent {
+                    caller: &caller,
+                    headers: call.request.headers(),
+                };
+                self.services.count_small_write(&small, &sent);
+                self.services.answer_small(small, keys).await
+            }
             LeaderLocation::There { client_addr } => {
                 let request = &call.request;
                 let response = self.forward.forward_small(&client_addr, &caller, request);
@@ -321,6 +328,7 @@ impl DirectCalls for ForwardedSmallCalls {
             return None;
         }
         let keys = self.host.admit(call.path(), call).ok()?.keys();
+        self.services.count_small_write(&small, call);
         let services = self.services.clone();
         Some(async move { services.answer_small(small, keys).await }.boxed())
     }

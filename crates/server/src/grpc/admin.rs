@@ -5,25 +5,9 @@ use quorate_rpc::proto::quorate::admin::{self, admin_server::Admin};
 use quorate_rpc::{Call, Role};
 use tonic::{Request, Response, Status};
 
-use super::{Answer, Services, done};
+use super::{Answer, Services};
 use crate::audit::Duty;
 use crate::{members, replicas, running_out, scrape};
-
-fn reloaded(answer: &Response<admin::ReloadConfigResponse>) -> String {
-    let answer = answer.get_ref();
-    match answer.problems.len() {
-        0 => format!("{} settings changed", answer.changed.len()),
-        problems => format!("failed: {problems} problems, nothing changed"),
-    }
-}
-
-fn moved(answer: &Response<admin::MoveMilvusResponse>) -> String {
-    let progress = answer.get_ref().progress.as_ref();
-    match progress.map(|progress| progress.step()) {
-        Some(admin::MilvusMoveStep::Done) => done(answer),
-        _ => "started".to_owned(),
-    }
-}
 
 /// How long a replica tries to catch up with a leader before it sends a snapshot that is marked as stale.
 const SNAPSHOT_CATCH_UP: std::time::Duration = std::time::Duration::from_secs(5);
@@ -48,10 +32,7 @@ impl Admin for Services {
     }
 
     async fn init(&self, request: Request<admin::InitRequest>) -> Answer<admin::InitResponse> {
-        // There is no log yet that could hold the audit trail.
-        let (who, what) = self.told(&request);
         let cluster_id = self.host.init(request.into_inner().members).await?;
-        self.host.record_formed(who, what);
         Ok(Response::new(admin::InitResponse { cluster_id }))
     }
 
@@ -80,40 +61,28 @@ impl Admin for Services {
         &self,
         request: Request<admin::DrainNodeRequest>,
     ) -> Answer<admin::DrainNodeResponse> {
-        self.audited(done, request, |request| async {
-            quorate_method!(self, request, drain_node)
-        })
-        .await
+        quorate_method!(self, request, drain_node)
     }
 
     async fn undrain_node(
         &self,
         request: Request<admin::UndrainNodeRequest>,
     ) -> Answer<admin::UndrainNodeResponse> {
-        self.audited(done, request, |request| async {
-            quorate_method!(self, request, undrain_node)
-        })
-        .await
+        quorate_method!(self, request, undrain_node)
     }
 
     async fn count_clock_jump(
         &self,
         request: Request<admin::CountClockJumpRequest>,
     ) -> Answer<admin::CountClockJumpResponse> {
-        self.audited(done, request, |request| async {
-            quorate_method!(self, request, count_clock_jump)
-        })
-        .await
+        quorate_method!(self, request, count_clock_jump)
     }
 
     async fn take_back_clock_jump(
         &self,
         request: Request<admin::TakeBackClockJumpRequest>,
     ) -> Answer<admin::TakeBackClockJumpResponse> {
-        self.audited(done, request, |request| async {
-            quorate_method!(self, request, take_back_clock_jump)
-        })
-        .await
+        quorate_method!(self, request, take_back_clock_jump)
     }
 
     async fn list_compactions(
@@ -141,80 +110,59 @@ impl Admin for Services {
         &self,
         request: Request<admin::AddMemberRequest>,
     ) -> Answer<admin::AddMemberResponse> {
-        self.audited(done, request, |request| async {
-            let added = members::add(&self.host, request.into_inner()).await;
-            added.map(Response::new)
-        })
-        .await
+        let added = members::add(&self.host, request.into_inner()).await;
+        added.map(Response::new)
     }
 
     async fn promote_member(
         &self,
         request: Request<admin::PromoteMemberRequest>,
     ) -> Answer<admin::PromoteMemberResponse> {
-        self.audited(done, request, |request| async {
-            let promoted = members::promote(&self.host, request.into_inner()).await;
-            promoted.map(Response::new)
-        })
-        .await
+        let promoted = members::promote(&self.host, request.into_inner()).await;
+        promoted.map(Response::new)
     }
 
     async fn remove_member(
         &self,
         request: Request<admin::RemoveMemberRequest>,
     ) -> Answer<admin::RemoveMemberResponse> {
-        self.audited(done, request, |request| async {
-            let removed = members::remove(&self.host, request.into_inner()).await;
-            removed.map(Response::new)
-        })
-        .await
+        let removed = members::remove(&self.host, request.into_inner()).await;
+        removed.map(Response::new)
     }
 
     async fn update_member(
         &self,
         request: Request<admin::UpdateMemberRequest>,
     ) -> Answer<admin::UpdateMemberResponse> {
-        self.audited(done, request, |request| async {
-            let updated = members::update(&self.host, request.into_inner()).await;
-            updated.map(Response::new)
-        })
-        .await
+        let updated = members::update(&self.host, request.into_inner()).await;
+        updated.map(Response::new)
     }
 
     async fn find_members(
         &self,
         request: Request<admin::FindMembersRequest>,
     ) -> Answer<admin::FindMembersResponse> {
-        self.audited(done, request, |request| async {
-            let found = members::find(&self.host, request.into_inner()).await;
-            found.map(Response::new)
-        })
-        .await
+        let found = members::find(&self.host, request.into_inner()).await;
+        found.map(Response::new)
     }
 
     async fn transfer_leader(
         &self,
         request: Request<admin::TransferLeaderRequest>,
     ) -> Answer<admin::TransferLeaderResponse> {
-        self.audited(done, request, |request| async {
-            let handed = members::transfer(&self.host, request.into_inner()).await;
-            handed.map(Response::new)
-        })
-        .await
+        let handed = members::transfer(&self.host, request.into_inner()).await;
+        handed.map(Response::new)
     }
 
     async fn reload_config(
         &self,
-        request: Request<admin::ReloadConfigRequest>,
+        _: Request<admin::ReloadConfigRequest>,
     ) -> Answer<admin::ReloadConfigResponse> {
-        self.audited(reloaded, request, |_| async {
-            let host = self.host.clone();
-            let reading = tokio::task::spawn_blocking(move || host.reload());
-            let answer = reading.await;
-            let ended = |error| Status::internal(format!("failed to reload the settings: {error}"));
-            answer.map(Response::new).map_err(ended)
-        })
-        .await
+        let host = self.host.clone();
+        let reading = tokio::task::spawn_blocking(move || host.reload());
+        let answer = reading.await;
+        let ended = |error| Status::internal(format!("failed to reload the settings: {error}"));
+        answer.map(Response::new).map_err(ended)
     }
 
     async fn plan_gc(
@@ -232,40 +180,28 @@ impl Admin for Services {
     }
 
     async fn run_gc(&self, request: Request<admin::RunGcRequest>) -> Answer<admin::RunGcResponse> {
-        self.audited(done, request, |request| async {
-            quorate_method!(self, request, run_gc)
-        })
-        .await
+        quorate_method!(self, request, run_gc)
     }
 
     async fn pause_gc(
         &self,
         request: Request<admin::PauseGcRequest>,
     ) -> Answer<admin::PauseGcResponse> {
-        self.audited(done, request, |request| async {
-            quorate_method!(self, request, pause_gc)
-        })
-        .await
+        quorate_method!(self, request, pause_gc)
     }
 
     async fn resume_gc(
         &self,
         request: Request<admin::ResumeGcRequest>,
     ) -> Answer<admin::ResumeGcResponse> {
-        self.audited(done, request, |request| async {
-            quorate_method!(self, request, resume_gc)
-        })
-        .await
+        quorate_method!(self, request, resume_gc)
     }
 
     async fn adopt_store(
         &self,
         request: Request<admin::AdoptStoreRequest>,
     ) -> Answer<admin::AdoptStoreResponse> {
-        self.audited(done, request, |request| async {
-            quorate_method!(self, request, adopt_store)
-        })
-        .await
+        quorate_method!(self, request, adopt_store)
     }
 
     async fn mark_check(
@@ -288,30 +224,28 @@ impl Admin for Services {
         &self,
         request: Request<admin::SaveSnapshotRequest>,
     ) -> Answer<Self::SaveSnapshotStream> {
-        let (who, what) = self.told(&request);
+        let who = self
+            .host
+            .caller_name(request.extensions(), request.metadata().as_ref());
         // It shows the state before its entry in the trail. Nothing of it is sent before that is recorded.
         let coordinator = self.host.coordinator()?;
         // Without a leader an old state is still worth saving.
         let caught_up = tokio::time::timeout(SNAPSHOT_CATCH_UP, self.host.catch_up()).await;
         let saved =
             coordinator.save_snapshot(request.into_inner(), matches!(caught_up, Ok(Ok(()))));
-        let answer = Response::new(saved.await.map_err(|error| error.to_grpc())?);
-        let recorded = self.host.record(Duty::Own, &who, &what).await?;
-        recorded.end("started".to_owned()).await;
-        Ok(answer)
+        let frames = saved.await.map_err(|error| error.to_grpc())?;
+        let recorded = self.host.record(Duty::Own, &who, "SaveSnapshot").await?;
+        Ok(Response::new(recorded.end_with(frames)))
     }
 
     async fn begin_etcd_import(
         &self,
         request: Request<admin::BeginEtcdImportRequest>,
     ) -> Answer<admin::BeginEtcdImportResponse> {
-        self.audited(done, request, |request| async move {
-            let revision = request.into_inner().revision;
-            let begun = self.host.coordinator()?.etcd().begin_import(revision).await;
-            begun.map_err(|error| error.to_grpc())?;
-            Ok(Response::new(admin::BeginEtcdImportResponse {}))
-        })
-        .await
+        let revision = request.into_inner().revision;
+        let begun = self.host.coordinator()?.etcd().begin_import(revision).await;
+        begun.map_err(|error| error.to_grpc())?;
+        Ok(Response::new(admin::BeginEtcdImportResponse {}))
     }
 
     async fn import_etcd(
@@ -328,33 +262,26 @@ impl Admin for Services {
         &self,
         request: Request<admin::MoveMilvusRequest>,
     ) -> Answer<admin::MoveMilvusResponse> {
-        self.audited(moved, request, |request| async {
-            quorate_method!(self, request, move_milvus)
-        })
-        .await
+        quorate_method!(self, request, move_milvus)
     }
 
     async fn create_token(
         &self,
         request: Request<admin::CreateTokenRequest>,
     ) -> Answer<admin::CreateTokenResponse> {
-        self.audited(done, request, |request| async {
-            let (who, _) = self.told(&request);
-            let coordinator = self.host.coordinator()?;
-            let answer = coordinator.create_token(&who, request.into_inner()).await;
-            answer.map(Response::new).map_err(|error| error.to_grpc())
-        })
-        .await
+        let who = self
+            .host
+            .caller_name(request.extensions(), request.metadata().as_ref());
+        let coordinator = self.host.coordinator()?;
+        let answer = coordinator.create_token(&who, request.into_inner()).await;
+        answer.map(Response::new).map_err(|error| error.to_grpc())
     }
 
     async fn revoke_token(
         &self,
         request: Request<admin::RevokeTokenRequest>,
     ) -> Answer<admin::RevokeTokenResponse> {
-        self.audited(done, request, |request| async {
-            quorate_method!(self, request, revoke_token)
-        })
-        .await
+        quorate_method!(self, request, revoke_token)
     }
 
     async fn list_tokens(

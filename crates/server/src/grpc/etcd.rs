@@ -9,13 +9,16 @@ mod maintenance;
 mod permission;
 mod small;
 
+use std::sync::Arc;
+
 use futures::stream::BoxStream;
 use futures::{FutureExt, Stream, StreamExt};
+use prost::Message;
 use quorate_coord::service::trail_text;
 use quorate_etcd::api::request_op::Request as Operation;
 use quorate_etcd::api::{self, ResponseHeader};
 use quorate_etcd::{KeyBounds, NamesKeys, ReturnsKeys};
-use quorate_etcd_server::{EtcdResult, WatchAnswers};
+use quorate_etcd_server::{EtcdResult, WatchAnswers, first_written};
 use quorate_rpc::proto::etcd::kv_server::Kv;
 use quorate_rpc::proto::etcd::lease_server::Lease;
 use quorate_rpc::proto::etcd::watch_server::Watch;
@@ -68,6 +71,33 @@ impl Services {
         trail_text(&self.host.caller_name(request.extensions(), headers))
     }
 
+    /// The name of a request's client in `quorate keys`.
+    fn client_of<R>(&self, request: &Request<R>) -> String {
+        self.host
+            .client_name(request.extensions(), request.metadata().as_ref())
+    }
+
+    /// Counts a request that writes this key.
+    fn count_write<R: Message>(
+        &self,
+        request: &Request<R>,
+        key: Option<&[u8]>,
+    ) -> Result<(), Status> {
+        let describe = || {
+            Some((
+                self.client_of(request),
+                key?,
+                request.get_ref().encoded_len(),
+            ))
+        };
+        self.host
+            .coordinator()?
+            .etcd()
+            .activity()
+            .count_write(describe);
+        Ok(())
+    }
+
     /// Completes the header of the etcd server's answer, which has only the revision.
     fn answered<T: Headed>(&self, answer: EtcdResult<T>) -> Answer<T> {
         let mut answer = answer.map_err(|error| error.to_grpc())?;
@@ -105,6 +135,7 @@ impl Services {
         &self,
         request: Result<api::LeaseKeepAliveRequest, Status>,
         bounds: &KeyBounds,
+        client: Arc<str>,
     ) -> Result<api::LeaseKeepAliveResponse, Status> {
         let request = request?;
         self.check_within(bounds, &request)?;
@@ -112,6 +143,13 @@ impl Services {
         // Its revision is none that came after the renewal.
         let header = Some(self.header()?);
         let ttl = self.host.renew_lease(id).await?;
+        if ttl > 0 {
+            self.host
+                .coordinator()?
+                .etcd()
+                .activity()
+                .note_lease(id, client);
+        }
         Ok(api::LeaseKeepAliveResponse { header, id, ttl })
     }
 
@@ -121,6 +159,7 @@ impl Services {
         requests: impl Stream<Item = Result<api::WatchRequest, Status>> + Send + 'static,
         bounds: KeyBounds,
         share: WatchShare,
+        client: String,
     ) -> Result<WatchAnswers, Status> {
         let host = self.host.clone();
         let requests = requests.then(move |request| {
@@ -136,7 +175,7 @@ impl Services {
         let coordinator = self.host.coordinator()?;
         Ok(coordinator
             .etcd()
-            .watch(requests, caught_up, header, bounds, share))
+            .watch(requests, caught_up, header, bounds, share, client))
     }
 
     /// The header of an answer that holds no keys.
@@ -178,6 +217,26 @@ impl Services {
     async fn found(&self, request: Request<api::RangeRequest>) -> Answer<api::RangeResponse> {
         asked!(self, request, range)
     }
+
+    async fn run_put(&self, request: Request<api::PutRequest>) -> Answer<api::PutResponse> {
+        self.reserve_response(&request)?;
+        asked!(self, request, put)
+    }
+
+    async fn run_delete_range(
+        &self,
+        request: Request<api::DeleteRangeRequest>,
+    ) -> Answer<api::DeleteRangeResponse> {
+        let who = self.deleter(&request, !request.get_ref().range_end.is_empty());
+        self.reserve_response(&request)?;
+        asked!(self, request, delete_range, &who)
+    }
+
+    async fn run_txn(&self, request: Request<api::TxnRequest>) -> Answer<api::TxnResponse> {
+        let who = self.deleter(&request, deletes_ranges(request.get_ref()));
+        self.reserve_response(&request)?;
+        asked!(self, request, txn, &who)
+    }
 }
 
 #[tonic::async_trait]
@@ -191,23 +250,21 @@ impl Kv for Services {
     }
 
     async fn put(&self, request: Request<api::PutRequest>) -> Answer<api::PutResponse> {
-        self.reserve_response(&request)?;
-        asked!(self, request, put)
+        self.count_write(&request, Some(&request.get_ref().key))?;
+        self.run_put(request).await
     }
 
     async fn delete_range(
         &self,
         request: Request<api::DeleteRangeRequest>,
     ) -> Answer<api::DeleteRangeResponse> {
-        let who = self.deleter(&request, !request.get_ref().range_end.is_empty());
-        self.reserve_response(&request)?;
-        asked!(self, request, delete_range, &who)
+        self.count_write(&request, Some(&request.get_ref().key))?;
+        self.run_delete_range(request).await
     }
 
     async fn txn(&self, request: Request<api::TxnRequest>) -> Answer<api::TxnResponse> {
-        let who = self.deleter(&request, deletes_ranges(request.get_ref()));
-        self.reserve_response(&request)?;
-        asked!(self, request, txn, &who)
+        self.count_write(&request, first_written(request.get_ref()))?;
+        self.run_txn(request).await
     }
 
     async fn compact(
@@ -228,7 +285,8 @@ impl Watch for Services {
     ) -> Answer<Self::WatchStream> {
         let bounds = self.bounds_of(&request)?;
         let share = watch_share(&request);
-        let answers = self.watched(request.into_inner(), bounds, share)?;
+        let client = self.client_of(&request);
+        let answers = self.watched(request.into_inner(), bounds, share, client)?;
         Ok(Response::new(answers))
     }
 }
@@ -241,7 +299,14 @@ impl Lease for Services {
         &self,
         request: Request<api::LeaseGrantRequest>,
     ) -> Answer<api::LeaseGrantResponse> {
-        asked!(self, request, lease_grant)
+        let client = self.client_of(&request).into();
+        let granted = asked!(self, request, lease_grant)?;
+        let coordinator = self.host.coordinator()?;
+        coordinator
+            .etcd()
+            .activity()
+            .note_lease(granted.get_ref().id, client);
+        Ok(granted)
     }
 
     async fn lease_revoke(
@@ -257,9 +322,10 @@ impl Lease for Services {
     ) -> Answer<Self::LeaseKeepAliveStream> {
         let services = self.clone();
         let bounds = self.bounds_of(&request)?;
+        let client: Arc<str> = self.client_of(&request).into();
         let answers = request.into_inner().map(move |request| {
-            let (services, bounds) = (services.clone(), bounds.clone());
-            async move { services.kept_alive(request, &bounds).await }
+            let (services, bounds, client) = (services.clone(), bounds.clone(), client.clone());
+            async move { services.kept_alive(request, &bounds, client).await }
         });
         Ok(Response::new(answers.buffered(RENEWED_MAX).boxed()))
     }

@@ -9,6 +9,8 @@ pub mod deletions;
 pub mod keys;
 mod load;
 mod member;
+pub mod milvus;
+mod servers;
 mod watchers;
 
 use std::path::{Path, PathBuf};

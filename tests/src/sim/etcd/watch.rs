@@ -110,6 +110,7 @@ async fn follow(client: &Client, id: MemberId, watcher: &mut Watcher, time: Dura
         header,
         KeyBounds::all(),
         Default::default(),
+        String::new(),
     );
     let mut progress = tokio::time::interval_at(Instant::now() + PROGRESS, PROGRESS);
     loop {

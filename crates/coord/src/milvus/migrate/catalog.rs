@@ -2,22 +2,21 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use prost::Message;
 use quorate_etcd::KeyValue;
 use quorate_meta::decide::limits::PARTITIONS_MAX;
 use quorate_meta::state::key::prefix_end;
 use quorate_meta::{Ts, pb};
 use quorate_rpc::proto::milvus::data::WatchChannelsRequest;
 use quorate_rpc::proto::milvus::msg::MsgPosition;
-use quorate_rpc::proto::milvus::schema::{CollectionSchema, FieldSchema};
+use quorate_rpc::proto::milvus::schema::CollectionSchema;
 
 use crate::coordinator::Coordinator;
 use crate::error::Result;
-use crate::milvus::messages::{CREATING, DELETED};
+use crate::milvus::messages::CREATING;
 use crate::milvus::release::{LATER_TABLES, release_of_table, written_by};
+use crate::milvus::stored::{KeyReader, RootCatalog, StoredCollection, table_values, told};
 use crate::milvus::{
-    CollectionInfo, FieldIndex, MilvusKeys, PartitionInfo, decode, keys_below, keys_between,
-    names_below, table, taken_index,
+    FieldIndex, MilvusKeys, PartitionInfo, decode, keys_between, names_below, table, taken_index,
 };
 use crate::wire::from_position;
 
@@ -26,27 +25,7 @@ const REMOVED: &[u8] = b"removed";
 /// Most unknown keys that are looked for between two known tables.
 const UNKNOWN_MAX: usize = 10;
 
-/// A collection as RootCoord has stored it.
-#[derive(Clone, Debug, Default)]
-pub(super) struct StoredCollection {
-    pub info: CollectionInfo,
-    pub fields: Vec<FieldSchema>,
-    pub partitions: Vec<PartitionInfo>,
-}
-
 impl StoredCollection {
-    pub fn is_dropped(&self) -> bool {
-        self.info.state > CREATING
-    }
-
-    pub fn has_partition(&self, id: i64) -> bool {
-        self.partitions.iter().any(|partition| partition.id == id)
-    }
-
-    pub fn has_channel(&self, name: &str) -> bool {
-        self.info.channels.iter().any(|channel| channel == name)
-    }
-
     /// What RootCoord says when it announces the collection.
     pub fn announcement(&self) -> WatchChannelsRequest {
         let schema = self.info.schema.clone().unwrap_or_default();
@@ -94,37 +73,22 @@ pub(super) struct Catalog {
 impl Catalog {
     /// Reads what is stored.
     pub async fn read(coordinator: &Coordinator, keys: &MilvusKeys, now: Ts) -> Result<Self> {
-        let mut found = Self::default();
-        // A collection may be in both places. Then the second one counts.
-        for table in [table::EARLY_COLLECTIONS, table::COLLECTIONS] {
-            for (rest, value) in values(coordinator, keys, table).await? {
-                if let Some(info) = found.message::<CollectionInfo>(table, &rest, &value)
-                    && info.state != CREATING
-                {
-                    let id = info.id;
-                    found.collections.entry(id).or_default().info = info;
-                }
-            }
-        }
-        for (rest, value) in values(coordinator, keys, table::FIELDS).await? {
-            let field = found.message::<FieldSchema>(table::FIELDS, &rest, &value);
-            if let Some(collection) = found.collection_of(&rest) {
-                collection.fields.extend(field);
-            }
-        }
-        for collection in found.collections.values_mut() {
-            // The system's own fields come last, as when the collection was announced.
-            let fields = &mut collection.fields;
-            fields.sort_by_key(|field| (field.field_id < 100, field.field_id));
-        }
-        for (rest, value) in values(coordinator, keys, table::PARTITIONS).await? {
-            let partition = found.message::<PartitionInfo>(table::PARTITIONS, &rest, &value);
-            let partition = partition.filter(|partition| partition.state != CREATING);
-            if let Some(collection) = found.collection_of(&rest) {
-                collection.partitions.extend(partition);
-            }
-        }
-        found.read_own(coordinator, keys, now).await?;
+        let reader = &KeyReader::latest(coordinator);
+        let RootCatalog {
+            mut collections,
+            damaged,
+            ..
+        } = RootCatalog::read(reader, keys).await?;
+        collections.retain(|_, collection| {
+            collection.partitions.retain(|it| it.state != CREATING);
+            collection.info.state != CREATING
+        });
+        let mut found = Self {
+            collections,
+            damaged,
+            ..Self::default()
+        };
+        found.read_own(reader, keys, now).await?;
         for name in unknown_names(coordinator, keys).await? {
             let table = keys
                 .rest(table::OWN_ROOT, name.as_bytes())
@@ -151,13 +115,8 @@ impl Catalog {
     }
 
     /// Reads what DataCoord has stored of the collections.
-    async fn read_own(
-        &mut self,
-        coordinator: &Coordinator,
-        keys: &MilvusKeys,
-        now: Ts,
-    ) -> Result<()> {
-        for (rest, value) in values(coordinator, keys, table::INDEXES).await? {
+    async fn read_own(&mut self, reader: &KeyReader<'_>, keys: &MilvusKeys, now: Ts) -> Result<()> {
+        for (rest, value) in table_values(reader, keys, table::INDEXES).await? {
             let is_known = self.collection_of(&rest).is_some();
             match decode::<FieldIndex>(&value) {
                 Err(problem) => self.damaged.push(told(table::INDEXES, &rest, &problem)),
@@ -175,7 +134,7 @@ impl Catalog {
         let channels = self.collections.values();
         let channels = channels.flat_map(|collection| collection.info.channels.iter().cloned());
         let channels: BTreeSet<String> = channels.collect();
-        for (channel, value) in values(coordinator, keys, table::CHECKPOINTS).await? {
+        for (channel, value) in table_values(reader, keys, table::CHECKPOINTS).await? {
             match decode::<MsgPosition>(&value) {
                 Err(problem) => self
                     .damaged
@@ -197,7 +156,7 @@ impl Catalog {
                 }
             }
         }
-        let removals = values(coordinator, keys, table::REMOVALS).await?;
+        let removals = table_values(reader, keys, table::REMOVALS).await?;
         let removed = removals.into_iter().filter(|(_, value)| value == REMOVED);
         self.dropped_channels
             .extend(removed.map(|(channel, _)| channel));
@@ -208,22 +167,6 @@ impl Catalog {
     fn collection_of(&mut self, rest: &str) -> Option<&mut StoredCollection> {
         let id = rest.split('/').next()?.parse().ok()?;
         self.collections.get_mut(&id)
-    }
-
-    /// A message of RootCoord's. Fields that do not matter here are passed over.
-    fn message<M: Message + Default>(
-        &mut self,
-        table: &str,
-        rest: &str,
-        value: &[u8],
-    ) -> Option<M> {
-        match M::decode(value) {
-            Ok(message) => Some(message),
-            Err(error) => {
-                self.damaged.push(told(table, rest, &error.to_string()));
-                None
-            }
-        }
     }
 }
 
@@ -242,24 +185,4 @@ async fn unknown_names(coordinator: &Coordinator, keys: &MilvusKeys) -> Result<V
     unknown.extend(keys_between(coordinator, (from, end), UNKNOWN_MAX).await?);
     let name = |kv: &KeyValue| String::from_utf8_lossy(&kv.key).into_owned();
     Ok(unknown.iter().map(name).collect())
-}
-
-/// What is said of a key.
-pub(super) fn told(table: &str, rest: &str, problem: &str) -> String {
-    format!("{table}/{rest}: {problem}")
-}
-
-/// The keys of a table, without its name, and their values. Deleted ones are left out.
-async fn values(
-    coordinator: &Coordinator,
-    keys: &MilvusKeys,
-    table: &str,
-) -> Result<Vec<(String, Vec<u8>)>> {
-    let found = keys_below(coordinator, keys.below(table)).await?;
-    let live = found.into_iter().filter(|kv| kv.value != DELETED);
-    let value = |kv: KeyValue| {
-        let rest = keys.rest(table, &kv.key)?.to_owned();
-        Some((rest, kv.value.to_vec()))
-    };
-    Ok(live.filter_map(value).collect())
 }

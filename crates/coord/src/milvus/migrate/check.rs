@@ -11,10 +11,11 @@ use quorate_meta::pb::{self, MilvusMove};
 use quorate_objects::LogPath;
 use quorate_rpc::proto::quorate::admin::MilvusMoveStep;
 
-use super::catalog::{Catalog, told};
+use super::catalog::Catalog;
 use super::{Mover, refused};
 use crate::error::{CoordError, Result};
 use crate::milvus::release::{OtherRelease, check_segment};
+use crate::milvus::stored::told;
 use crate::milvus::{
     Registration, SegmentKeys, find_strangers, found_by, is_registered, keys_below, register,
     table, taken_segment, unregister,

@@ -12,11 +12,11 @@ use quorate_meta::pb::{self, MilvusMove};
 use quorate_rpc::proto::milvus::data::SegmentInfo;
 use quorate_rpc::proto::quorate::admin::MilvusMoveStep;
 
-use super::catalog::StoredCollection;
 use super::check::Verdict;
 use super::{Mover, refused, turn};
 use crate::error::{CoordError, Result};
 use crate::milvus::root_coord::Records;
+use crate::milvus::stored::StoredCollection;
 use crate::milvus::{
     Registration, decode, delete_below, found_by, is_registered, keys_below, names_below, register,
     table, write_registration,

@@ -166,6 +166,7 @@ where
         for id in self.table.wanting_before(compacted, who) {
             if let Some(keys) = self.table.end(id) {
                 self.follower.remove(id, &keys);
+                self.outgoing.status.remove(id);
             }
             let answer = WatchResponse {
                 canceled: true,

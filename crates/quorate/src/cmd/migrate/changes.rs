@@ -10,7 +10,7 @@ use quorate_rpc::MAX_DECODE_BYTES;
 use quorate_rpc::proto::etcd::watch_client::WatchClient;
 use tonic::{Status, Streaming};
 
-use super::store::{MigrationStore, NO_END};
+use crate::cmd::etcd_store::{EtcdStore, NO_END};
 use crate::cmd::within;
 
 /// After this time the stream is opened again, and continues where it was.
@@ -22,7 +22,7 @@ pub(super) fn revision_of(event: &Event) -> i64 {
 }
 
 struct Watch {
-    store: MigrationStore,
+    store: EtcdStore,
     /// All changes before this revision were returned.
     next: i64,
     answers: Option<Streaming<WatchResponse>>,
@@ -33,7 +33,7 @@ struct Watch {
 /// The changes, whole revisions at a time. When a member is lost, the next one continues. It ends with a refusal when
 /// the next change is compacted.
 pub(super) fn changes(
-    store: &MigrationStore,
+    store: &EtcdStore,
     from: i64,
 ) -> BoxStream<'static, Result<Vec<Event>, Status>> {
     let watch = Watch {
@@ -98,7 +98,7 @@ fn compacted(revision: i64) -> Status {
     Status::out_of_range(format!("revisions before {revision} have been compacted"))
 }
 
-async fn open(store: &MigrationStore, from: i64) -> Result<Streaming<WatchResponse>, Status> {
+async fn open(store: &EtcdStore, from: i64) -> Result<Streaming<WatchResponse>, Status> {
     let create = WatchCreateRequest {
         key: NO_END.into(),
         range_end: NO_END.into(),

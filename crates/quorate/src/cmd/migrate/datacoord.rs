@@ -7,7 +7,7 @@ use quorate_coord::milvus::LEASE;
 use quorate_rpc::Client;
 use quorate_rpc::proto::etcd::LeaseGrantRequest;
 
-use super::store::MigrationStore;
+use crate::cmd::etcd_store::EtcdStore;
 use crate::cmd::{pages, refused};
 use crate::error::CliError;
 
@@ -28,7 +28,7 @@ pub(super) fn check_leases(leases: &[LeaseGrantRequest]) -> Result<(), CliError>
 }
 
 /// Checks a running source before anything is copied.
-pub(super) async fn check_source(source: &MigrationStore) -> Result<(), CliError> {
+pub(super) async fn check_source(source: &EtcdStore) -> Result<(), CliError> {
     let lease = source.granted(LEASE).await.map_err(refused)?;
     check_leases(lease.as_slice())
 }

@@ -10,10 +10,10 @@ use tokio::time::{Instant, MissedTickBehavior, interval};
 use tokio_util::sync::CancellationToken;
 
 use super::changes::{changes, revision_of};
-use super::file::EtcdFile;
 use super::signals::Stage;
-use super::store::{MigrationStore, OrderedKeys, is_compacted};
 use super::target::{BATCH_BYTES, MigrationTarget, own};
+use crate::cmd::etcd_file::EtcdFile;
+use crate::cmd::etcd_store::{EtcdStore, OrderedKeys, is_compacted};
 use crate::cmd::progress::Progress;
 use crate::cmd::refused;
 use crate::error::CliError;
@@ -55,13 +55,13 @@ struct Batch {
 
 /// A store and its copy.
 pub(super) struct Mirror {
-    source: MigrationStore,
+    source: EtcdStore,
     target: MigrationTarget,
     pub(super) stage: Stage,
 }
 
 impl Mirror {
-    pub(super) fn new(source: MigrationStore, target: MigrationTarget) -> Self {
+    pub(super) fn new(source: EtcdStore, target: MigrationTarget) -> Self {
         Self {
             source,
             target,

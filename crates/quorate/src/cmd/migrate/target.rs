@@ -16,7 +16,7 @@ use quorate_rpc::{Client, MAX_REQUEST_BYTES, Retry};
 use tonic::Code;
 
 use super::changes::revision_of;
-use super::store::{MigrationStore, kv};
+use crate::cmd::etcd_store::{EtcdStore, kv};
 use crate::cmd::{admin, refused};
 use crate::error::CliError;
 
@@ -30,16 +30,13 @@ const ROW_BYTES: usize = 64;
 
 /// Who gets the copy.
 pub(super) enum MigrationTarget {
-    Cluster {
-        store: MigrationStore,
-        leader: Client,
-    },
-    Etcd(MigrationStore),
+    Cluster { store: EtcdStore, leader: Client },
+    Etcd(EtcdStore),
 }
 
 impl MigrationTarget {
     /// The store, to read from it.
-    pub(super) fn store(&self) -> &MigrationStore {
+    pub(super) fn store(&self) -> &EtcdStore {
         match self {
             Self::Cluster { store, .. } | Self::Etcd(store) => store,
         }
@@ -213,7 +210,7 @@ fn transactions(requests: Vec<Request>) -> Vec<TxnRequest> {
     transactions
 }
 
-async fn write(store: &MigrationStore, requests: Vec<Request>) -> Result<(), CliError> {
+async fn write(store: &EtcdStore, requests: Vec<Request>) -> Result<(), CliError> {
     for transaction in transactions(requests) {
         let put = |member| {
             let transaction = transaction.clone();
@@ -226,7 +223,7 @@ async fn write(store: &MigrationStore, requests: Vec<Request>) -> Result<(), Cli
 
 /// Grants the leases and attaches them to their keys. Granted earlier, they would have expired meanwhile.
 async fn grant(
-    store: &MigrationStore,
+    store: &EtcdStore,
     leases: Vec<LeaseGrantRequest>,
     leased: Vec<(Bytes, i64)>,
 ) -> Result<(), CliError> {

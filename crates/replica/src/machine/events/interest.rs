@@ -53,7 +53,8 @@ impl WatchKeys {
         (!range.is_empty()).then_some(Self::Range(range))
     }
 
-    fn to_range(&self) -> KeyRange {
+    /// The same keys as a range.
+    pub fn to_range(&self) -> KeyRange {
         match self {
             Self::One(key) => KeyRange::new(key, &[]),
             Self::Range(range) => KeyRange::new(range.start.as_bytes(), range.end.as_bytes()),

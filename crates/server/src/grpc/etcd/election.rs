@@ -103,6 +103,7 @@ impl Election for LockServices {
         let bounds = self.services.bounds_of(&request)?;
         self.services.check_within(&bounds, request.get_ref())?;
         let share = watch_share(&request);
+        let client = self.services.client_of(&request);
         let name = request.into_inner().name;
         let (key, range_end) = candidates(&name);
         let create = WatchCreateRequest {
@@ -117,7 +118,7 @@ impl Election for LockServices {
         let observation = Observation {
             host: self.services.host.clone(),
             name,
-            watch: self.services.watched(create, bounds, share)?,
+            watch: self.services.watched(create, bounds, share, client)?,
             observer: Observer::default(),
             untold: VecDeque::new(),
         };

@@ -14,7 +14,7 @@ use tonic::{Request, Response, Status};
 
 use super::unserved;
 use crate::etcd::{CLUSTER_VERSION, VERSION};
-use crate::grpc::{Answer, Services, done};
+use crate::grpc::{Answer, Services};
 use crate::{members, monitor};
 
 impl Services {
@@ -157,19 +157,16 @@ impl Maintenance for Services {
         &self,
         request: Request<api::MoveLeaderRequest>,
     ) -> Answer<api::MoveLeaderResponse> {
-        self.audited(done, request, |request| async move {
-            let node_id = request.into_inner().target_id;
-            let status = self.host.coordinator()?.consensus().status();
-            let mut members = status.members.iter();
-            if !members.any(|(id, _, is_voter)| id.0 == node_id && *is_voter) {
-                let text = "etcdserver: bad leader transferee";
-                return Err(Status::failed_precondition(text));
-            }
-            members::transfer(&self.host, TransferLeaderRequest { node_id }).await?;
-            let header = Some(self.header()?);
-            Ok(Response::new(api::MoveLeaderResponse { header }))
-        })
-        .await
+        let node_id = request.into_inner().target_id;
+        let status = self.host.coordinator()?.consensus().status();
+        let mut members = status.members.iter();
+        if !members.any(|(id, _, is_voter)| id.0 == node_id && *is_voter) {
+            let text = "etcdserver: bad leader transferee";
+            return Err(Status::failed_precondition(text));
+        }
+        members::transfer(&self.host, TransferLeaderRequest { node_id }).await?;
+        let header = Some(self.header()?);
+        Ok(Response::new(api::MoveLeaderResponse { header }))
     }
 
     async fn downgrade(&self, _: Request<api::DowngradeRequest>) -> Answer<api::DowngradeResponse> {

@@ -12,7 +12,7 @@ impl Services {
     ///
     /// # Errors
     /// It has noted none, because the call's row in the table does not say that the method keeps to them.
-    pub(super) fn bounds_of<R>(&self, request: &Request<R>) -> Result<KeyBounds, Status> {
+    pub(in crate::grpc) fn bounds_of<R>(&self, request: &Request<R>) -> Result<KeyBounds, Status> {
         if !self.host.config().access.enabled {
             return Ok(KeyBounds::all());
         }

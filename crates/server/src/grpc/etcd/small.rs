@@ -6,11 +6,12 @@ use std::pin::pin;
 use bytes::{BufMut, Bytes, BytesMut};
 use prost::Message;
 use quorate_etcd::{KeyBounds, api, may_answer_long, only_reads};
-use quorate_rpc::proto::etcd::kv_server::Kv;
+use quorate_etcd_server::first_written;
 use quorate_runtime::tasks::run_once;
 use tonic::{Request, Status};
 
 use super::deletes_ranges;
+use crate::access::Credentials;
 use crate::grpc::{Answer, Services};
 
 /// Longest request in bytes.
@@ -86,6 +87,24 @@ impl Services {
         !bytes.is_ok_and(|bytes| bytes <= RESPONSE_BYTES_MAX)
     }
 
+    /// Counts a write that is about to be executed here.
+    pub(crate) fn count_small_write(&self, call: &SmallCall, sender: &impl Credentials) {
+        let Ok(coordinator) = self.host.coordinator() else {
+            return;
+        };
+        coordinator.etcd().activity().count_write(|| {
+            let (key, bytes) = match call {
+                SmallCall::Range(_) => return None,
+                SmallCall::Put(put) => (&put.key[..], put.encoded_len()),
+                SmallCall::DeleteRange(delete) => (&delete.key[..], delete.encoded_len()),
+                SmallCall::Txn(txn) => (first_written(txn)?, txn.encoded_len()),
+            };
+            let client = sender
+                .with_credentials(|extensions, headers| self.host.client_name(extensions, headers));
+            Some((client, key, bytes))
+        });
+    }
+
     /// Answers a call, and returns the message framed as in a gRPC call. A read sees what is applied here. `keys` are
     /// those that the caller may use, where roles are on. A panic fails this call, and none of those that share its task.
     pub(crate) async fn answer_small(
@@ -108,11 +127,11 @@ impl Services {
     ) -> Result<Bytes, Status> {
         match call {
             SmallCall::Range(message) => framed(self.found(request(message, keys)).await),
-            SmallCall::Put(message) => framed(self.put(request(message, keys)).await),
+            SmallCall::Put(message) => framed(self.run_put(request(message, keys)).await),
             SmallCall::DeleteRange(message) => {
-                framed(self.delete_range(request(message, keys)).await)
+                framed(self.run_delete_range(request(message, keys)).await)
             }
-            SmallCall::Txn(message) => framed(self.txn(request(message, keys)).await),
+            SmallCall::Txn(message) => framed(self.run_txn(request(message, keys)).await),
         }
     }
 }

@@ -57,6 +57,8 @@ impl Etcd {
                 &peer,
                 "--initial-cluster",
                 &cluster,
+                "--quota-backend-bytes",
+                "8589934592",
                 "--logger",
                 "zap",
                 "--log-level",

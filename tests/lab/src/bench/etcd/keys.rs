@@ -1,25 +1,22 @@
 //! Many keys in Quorate and in etcd, one after the other: memory, a restart, a snapshot.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use futures::future::LocalBoxFuture;
 use futures::stream::{self, StreamExt, TryStreamExt};
-use quorate_local_cluster::Cluster;
 use quorate_local_cluster::usage::{self, cpus};
-use quorate_rpc::MAX_DECODE_BYTES;
+use quorate_rpc::proto::etcd::StatusRequest;
 use quorate_rpc::proto::etcd::maintenance_client::MaintenanceClient;
-use quorate_rpc::proto::etcd::{SnapshotRequest, StatusRequest};
-use quorate_rpc::proto::quorate::admin::SaveSnapshotRequest;
-use quorate_rpc::proto::quorate::admin::admin_client::AdminClient;
 use serde::Serialize;
 use tokio::time::{Instant, timeout};
 
+use super::START_TIMEOUT;
 use super::cluster::Etcd;
 use super::load::Target;
 use super::member::{Member, open};
-use super::{START_TIMEOUT, start_quorate};
+use super::servers::Servers;
 
 /// Writes in flight while keys are written.
 const WRITERS: usize = 256;
@@ -119,81 +116,6 @@ async fn measure_both(options: &Options) -> Result<Report> {
         quorate,
         etcd,
     })
-}
-
-/// One of the two clusters.
-enum Servers {
-    Quorate(Box<Cluster>),
-    Etcd(Etcd),
-}
-
-impl Servers {
-    async fn quorate(binary: Option<&Path>, folder: &Path) -> Result<Self> {
-        let cluster = start_quorate(binary, folder).await?;
-        Ok(Self::Quorate(Box::new(cluster)))
-    }
-
-    fn target(&self) -> Target {
-        match self {
-            Self::Quorate(cluster) => Target {
-                endpoints: cluster.etcd_endpoints(),
-                pids: cluster.replica_pids(),
-            },
-            Self::Etcd(etcd) => Target {
-                endpoints: etcd.endpoints(),
-                pids: etcd.pids(),
-            },
-        }
-    }
-
-    /// Kills a member and starts it again.
-    async fn restart(&mut self, index: usize) -> Result<()> {
-        match self {
-            Self::Quorate(cluster) => {
-                cluster.kill_replica(index).await?;
-                cluster.start_replica(index)
-            }
-            Self::Etcd(etcd) => {
-                etcd.kill_member(index).await?;
-                etcd.start_member(index)
-            }
-        }
-    }
-
-    /// Receives a snapshot from a member without keeping it, and returns its size in bytes.
-    async fn snapshot(&self, index: usize) -> Result<usize> {
-        let mut bytes = 0;
-        match self {
-            Self::Quorate(cluster) => {
-                let endpoint = cluster.ports(index).client.to_string();
-                let replica = cluster.client().channel_to(&endpoint).await?;
-                let mut replica =
-                    AdminClient::new(replica).max_decoding_message_size(MAX_DECODE_BYTES);
-                let request = SaveSnapshotRequest::default();
-                let mut frames = replica.save_snapshot(request).await?.into_inner();
-                while let Some(frame) = frames.message().await? {
-                    bytes += frame.frame.len();
-                }
-            }
-            Self::Etcd(etcd) => {
-                let member = open(&etcd.endpoints()[index]).await?;
-                let mut member = MaintenanceClient::new(member);
-                let blobs = member.snapshot(SnapshotRequest {}).await?;
-                let mut blobs = blobs.into_inner();
-                while let Some(blob) = blobs.message().await? {
-                    bytes += blob.blob.len();
-                }
-            }
-        }
-        Ok(bytes)
-    }
-
-    async fn stop(self) {
-        match self {
-            Self::Quorate(cluster) => cluster.stop().await,
-            Self::Etcd(etcd) => etcd.stop().await,
-        }
-    }
 }
 
 async fn measure(servers: &mut Servers, keys: u32) -> Result<Stored> {

@@ -7,7 +7,9 @@ use std::time::Duration;
 use quorate::answer::{CommandOutput, TableColumn, format_table};
 use quorate::{CliError, Exit};
 
-use crate::bench::etcd::{self, Call, Clusters, Options, Report, Side, churn, deletions, keys};
+use crate::bench::etcd::{
+    self, Call, Clusters, Options, Report, Side, churn, deletions, keys, milvus,
+};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
@@ -45,6 +47,14 @@ pub(crate) struct Args {
         value_parser = clap::value_parser!(u64).range(1..=10_000)
     )]
     churn: Option<u64>,
+    /// Instead, write the keys of a Milvus with this many segments, and measure `quorate doctor`
+    #[arg(
+        long,
+        value_name = "N",
+        conflicts_with_all = ["rounds", "seconds", "clients", "keys", "deletions", "churn"],
+        value_parser = clap::value_parser!(u32).range(1..=10_000_000)
+    )]
+    segments: Option<u32>,
 }
 
 pub(crate) async fn run(args: Args) -> Result<CommandOutput, CliError> {
@@ -67,6 +77,11 @@ pub(crate) async fn run(args: Args) -> Result<CommandOutput, CliError> {
         let text = text_of_churn(&report);
         return Ok(CommandOutput::new(&report, text)?.exit_unless(report.holds(), Exit::Failed));
     }
+    if let Some(segments) = args.segments {
+        let report = milvus::run(&clusters, segments).await?;
+        let text = text_of_milvus(&report);
+        return Ok(CommandOutput::new(&report, text)?.exit_unless(report.holds(), Exit::Failed));
+    }
     if args.deletions {
         let report = deletions::run(&clusters, args.rounds).await?;
         let text = text_of_deletions(&report);
@@ -80,6 +95,27 @@ pub(crate) async fn run(args: Args) -> Result<CommandOutput, CliError> {
     })
     .await?;
     Ok(CommandOutput::new(&report, text_of(&report))?.exit_unless(report.holds(), Exit::Failed))
+}
+
+fn text_of_milvus(report: &milvus::Report) -> String {
+    let figures = ["doctor s", "doctor MB", "P99 ms before", "P99 ms during"];
+    let columns: Vec<_> = iter::once(TableColumn::Text("cluster"))
+        .chain(figures.map(TableColumn::Number))
+        .collect();
+    let rows = [("Quorate", &report.quorate), ("etcd", &report.etcd)].map(|(name, it)| {
+        let figures = [it.seconds, it.memory_mb, it.calm_p99_ms, it.busy_p99_ms];
+        iter::once(name.to_owned())
+            .chain(figures.map(|it| format!("{it:.1}")))
+            .collect()
+    });
+    format!(
+        "{} segments on {} CPUs; P99 is that of another client's puts and reads\n\n{}\n\n\
+         goal on Quorate: two minutes, 1 GB and twice the P99: {}",
+        report.segments,
+        report.cpus,
+        format_table(&columns, rows),
+        if report.holds() { "met" } else { "NOT met" }
+    )
 }
 
 fn text_of_churn(report: &churn::Report) -> String {

@@ -5,18 +5,20 @@
 
 use std::collections::VecDeque;
 use std::fs::File;
-use std::io::{self, Read};
+use std::io::{self, BufWriter, Read, Write};
+use std::ops::Range;
+use std::os::unix::fs::FileExt;
 use std::path::Path;
 
 use prost::Message;
 use quorate_bbolt::{BoltFile, Place, Sorted, SortedItems, Sorter};
 use quorate_etcd::api::LeaseGrantRequest;
 use quorate_etcd::bucket::{COMPACTED, ChangeKey, KEYS, LEASES, META};
-use quorate_etcd::{KeyValue, StoredLease};
+use quorate_etcd::{KeyRange, KeyValue, StoredLease};
 use sha2::{Digest, Sha256};
 use tonic::Status;
 
-use super::store::{NO_END, OrderedKeys, PAGE_BYTES};
+use crate::cmd::etcd_store::{NO_END, OrderedKeys, PAGE_BYTES};
 use crate::cmd::progress::Progress;
 
 /// Memory for names of keys. More of them go into files.
@@ -26,6 +28,10 @@ const READ_BYTES: usize = 1 << 20;
 /// A snapshot ends with the hash of all before it. A database has whole blocks of this size, so it can be told apart.
 const BLOCK_BYTES: u64 = 512;
 const HASH_BYTES: u64 = 32;
+
+/// Keys in a block of an index, and the bytes of each one's place.
+const BLOCK_KEYS: usize = 64;
+const PLACE_BYTES: usize = 12;
 
 /// An open file.
 pub(super) struct EtcdFile {
@@ -122,6 +128,31 @@ impl EtcdFile {
             count += 1;
         }
         Ok(count)
+    }
+
+    /// Prepares the file for reading any range. The places of its keys are written to a temporary file, in key order.
+    pub(super) fn into_indexed(mut self) -> io::Result<IndexedFile> {
+        let mut index = BufWriter::new(tempfile::tempfile()?);
+        let (mut places, mut blocks) = (self.places.items()?, Vec::new());
+        let (mut block, mut offset) = (Vec::new(), 0);
+        let mut next = next_place(&mut places)?;
+        while let Some((key, place)) = next {
+            block.extend(encode(Some(place)));
+            next = next_place(&mut places)?;
+            if block.len() >= BLOCK_KEYS * PLACE_BYTES || next.is_none() {
+                index.write_all(&block)?;
+                blocks.push((key, offset..offset + block.len() as u64));
+                offset += block.len() as u64;
+                block.clear();
+            }
+        }
+        drop(places);
+        Ok(IndexedFile {
+            file: self.file,
+            revision: self.revision,
+            index: index.into_inner()?,
+            blocks,
+        })
     }
 
     /// All keys in their order.
@@ -244,6 +275,41 @@ impl OrderedKeys for FileKeys<'_> {
 
     fn end(&self) -> &[u8] {
         self.next.as_ref().map_or(NO_END, |(key, _)| &key[..])
+    }
+}
+
+/// A file whose keys can be read by range.
+pub(super) struct IndexedFile {
+    file: BoltFile,
+    pub(super) revision: i64,
+    index: File,
+    /// The last key of each block of the index, and where the block is.
+    blocks: Vec<(Vec<u8>, Range<u64>)>,
+}
+
+impl IndexedFile {
+    /// The first `most` keys of a range that begins at `from`, and whether it has more.
+    pub(super) fn range(
+        &self,
+        from: &[u8],
+        range: &KeyRange,
+        most: usize,
+    ) -> io::Result<(Vec<KeyValue>, bool)> {
+        let first = self.blocks.partition_point(|(last, _)| &last[..] < from);
+        let mut found = Vec::new();
+        for (_, at) in &self.blocks[first..] {
+            let mut block = vec![0; (at.end - at.start) as usize];
+            self.index.read_exact_at(&mut block, at.start)?;
+            for place in block.chunks(PLACE_BYTES).filter_map(decode) {
+                let kv = KeyValue::decode(&self.file.read(place)?[..])?;
+                match range.holds(&kv.key) {
+                    false if &kv.key[..] < from => {}
+                    true if found.len() < most => found.push(kv),
+                    more => return Ok((found, more)),
+                }
+            }
+        }
+        Ok((found, false))
     }
 }
 

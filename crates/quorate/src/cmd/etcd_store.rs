@@ -1,7 +1,8 @@
-//! An etcd API client for either side of a migration: an etcd cluster or this cluster.
+//! A client of the etcd API, for an etcd cluster or this cluster.
 
 use std::collections::VecDeque;
 use std::future::Future;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -14,10 +15,21 @@ use quorate_etcd::api::{
 };
 use quorate_rpc::proto::etcd::kv_client::KvClient;
 use quorate_rpc::proto::etcd::lease_client::LeaseClient;
-use quorate_rpc::{Client, LeaderChannel, MAX_DECODE_BYTES};
+use quorate_rpc::{
+    ChannelOptions, Client, ClientOptions, ClientTls, LeaderChannel, MAX_DECODE_BYTES, TlsFiles,
+};
 use tokio::time::{Instant, sleep};
 use tonic::{Code, Response, Status};
 
+use crate::context::endpoint;
+use crate::error::CliError;
+
+/// The port of an etcd for clients, when no other is named.
+const PORT: u16 = 2379;
+/// How long one member may take to answer.
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(10);
+/// etcd disconnects clients that ping more often than every 5 s.
+const PING_INTERVAL: Duration = Duration::from_secs(30);
 /// Pause before the next member is asked.
 const PAUSE: Duration = Duration::from_millis(200);
 /// Wanted size of a page. The server builds a page in memory, so the number of its keys is limited, too, however small
@@ -31,9 +43,61 @@ const LEASES_AT_A_TIME: usize = 16;
 /// As the end of a range, it means that there is none. As a key, it is the first one.
 pub(super) const NO_END: &[u8] = &[0];
 
+/// TLS options for an etcd cluster.
+#[derive(Debug, clap::Args)]
+pub(super) struct EtcdTls {
+    /// CA certificate for verifying etcd (PEM); enables TLS
+    #[arg(long, value_name = "FILE")]
+    etcd_ca: Option<PathBuf>,
+    /// Client certificate for etcd (PEM)
+    #[arg(long, value_name = "FILE", requires = "etcd_ca")]
+    etcd_cert: Option<PathBuf>,
+    /// Private key of the etcd client certificate (PEM)
+    #[arg(long, value_name = "FILE", requires = "etcd_cert")]
+    etcd_key: Option<PathBuf>,
+}
+
+impl EtcdTls {
+    /// A client of the etcd cluster at these endpoints, as the user wrote them.
+    pub(super) fn connect(
+        &self,
+        given: &[String],
+        timeout: Duration,
+    ) -> Result<EtcdStore, CliError> {
+        let files = TlsFiles {
+            ca: self.etcd_ca.clone(),
+            cert: self.etcd_cert.clone(),
+            key: self.etcd_key.clone(),
+        };
+        let is_https = |text: &String| text.trim().starts_with("https://");
+        if files.is_empty() && given.iter().any(is_https) {
+            let problem = "an endpoint uses https://, but no CA certificate is configured";
+            return Err(CliError::usage(problem)
+                .hint("pass the CA that signed etcd's certificates with --etcd-ca"));
+        }
+        let tls = match files.is_empty() {
+            true => None,
+            false => Some(ClientTls::from_files(&files).map_err(|error| {
+                CliError::failed(error).hint("check --etcd-ca, --etcd-cert and --etcd-key")
+            })?),
+        };
+        let options = ClientOptions {
+            attempt_timeout: ATTEMPT_TIMEOUT,
+            channel: ChannelOptions {
+                keep_alive_interval: PING_INTERVAL,
+                tls,
+                ..ChannelOptions::default()
+            },
+            ..ClientOptions::default()
+        };
+        let endpoints = given.iter().map(|text| endpoint(text.trim(), PORT));
+        Ok(EtcdStore::new(Client::new(endpoints, options)?, timeout))
+    }
+}
+
 /// A store behind etcd's API. Any of its members may answer.
 #[derive(Clone)]
-pub(super) struct MigrationStore {
+pub(super) struct EtcdStore {
     client: Client,
     /// How long a call may take with all its attempts.
     timeout: Duration,
@@ -57,7 +121,7 @@ pub(super) fn kv(member: LeaderChannel) -> KvClient<LeaderChannel> {
     KvClient::new(member).max_decoding_message_size(MAX_DECODE_BYTES)
 }
 
-impl MigrationStore {
+impl EtcdStore {
     pub(super) fn new(client: Client, timeout: Duration) -> Self {
         let turn = Arc::default();
         Self {
@@ -65,6 +129,10 @@ impl MigrationStore {
             timeout,
             turn,
         }
+    }
+
+    pub(super) fn endpoints(&self) -> Vec<String> {
+        self.client.endpoints()
     }
 
     /// The member to ask next.
@@ -104,6 +172,24 @@ impl MigrationStore {
             async move { kv(member).range(request).await }
         };
         self.call(range).await
+    }
+
+    /// Reads a range, with a lower limit if the response would be too large.
+    pub(super) async fn page(&self, mut request: RangeRequest) -> Result<RangeResponse, Status> {
+        loop {
+            match self.range(request.clone()).await {
+                Ok(page) => return Ok(page),
+                // Too large for one message.
+                Err(refusal)
+                    if matches!(refusal.code(), Code::OutOfRange | Code::ResourceExhausted)
+                        && !is_compacted(&refusal)
+                        && request.limit > 1 =>
+                {
+                    request.limit /= 2;
+                }
+                Err(refusal) => return Err(refusal),
+            }
+        }
     }
 
     /// The newest revision, in the header of an answer, and the number of keys.
@@ -170,7 +256,7 @@ pub(super) trait OrderedKeys {
 
 /// The keys of a store, read a page at a time.
 pub(super) struct KeyPages {
-    store: MigrationStore,
+    store: EtcdStore,
     revision: i64,
     /// Where the next page begins, if there is one.
     next: Option<Vec<u8>>,
@@ -191,27 +277,14 @@ impl KeyPages {
     }
 
     async fn read_page(&mut self, from: Vec<u8>, end: &[u8]) -> Result<(), Status> {
-        let mut request = RangeRequest {
+        let request = RangeRequest {
             key: from.into(),
             range_end: end.to_vec().into(),
             revision: self.revision,
             limit: self.page_keys,
             ..Default::default()
         };
-        let page = loop {
-            match self.store.range(request.clone()).await {
-                Ok(page) => break page,
-                // Too large for one message.
-                Err(refusal)
-                    if matches!(refusal.code(), Code::OutOfRange | Code::ResourceExhausted)
-                        && !is_compacted(&refusal)
-                        && request.limit > 1 =>
-                {
-                    request.limit /= 2;
-                }
-                Err(refusal) => return Err(refusal),
-            }
-        };
+        let page = self.store.page(request).await?;
         self.next = match page.kvs.last() {
             Some(last) if page.more => Some([&last.key[..], NO_END].concat()),
             _ if end == NO_END => None,

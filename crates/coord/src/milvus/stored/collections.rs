@@ -1,0 +1,127 @@
+//! Reads collections as RootCoord stores them.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use prost::Message;
+use quorate_etcd::KeyValue;
+use quorate_etcd_server::EtcdResult;
+use quorate_rpc::proto::milvus::schema::FieldSchema;
+
+use super::{KeyReader, told};
+use crate::milvus::messages::{CREATING, DELETED};
+use crate::milvus::{CollectionInfo, MilvusKeys, PartitionInfo, table};
+
+/// A collection as RootCoord has stored it.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct StoredCollection {
+    pub info: CollectionInfo,
+    pub fields: Vec<FieldSchema>,
+    pub partitions: Vec<PartitionInfo>,
+}
+
+impl StoredCollection {
+    pub fn is_dropped(&self) -> bool {
+        self.info.state > CREATING
+    }
+
+    pub fn has_partition(&self, id: i64) -> bool {
+        self.partitions.iter().any(|partition| partition.id == id)
+    }
+
+    pub fn has_channel(&self, name: &str) -> bool {
+        self.info.channels.iter().any(|channel| channel == name)
+    }
+}
+
+/// All collections, including those that are being created or dropped.
+#[derive(Debug, Default)]
+pub(crate) struct RootCatalog {
+    pub collections: BTreeMap<i64, StoredCollection>,
+    /// Collections and partitions that RootCoord has replaced by a tombstone.
+    pub deleted: BTreeSet<i64>,
+    /// Collections and partitions whose keys cannot be decoded.
+    pub unreadable: BTreeSet<i64>,
+    /// Keys that cannot be decoded, and why.
+    pub damaged: Vec<String>,
+}
+
+impl RootCatalog {
+    pub async fn read(reader: &KeyReader<'_>, keys: &MilvusKeys) -> EtcdResult<Self> {
+        let mut found = Self::default();
+        // A collection may be in both places. Then the second one counts.
+        for table in [table::EARLY_COLLECTIONS, table::COLLECTIONS] {
+            for (_, info) in found
+                .messages::<CollectionInfo>(reader, keys, table)
+                .await?
+            {
+                let id = info.id;
+                found.collections.entry(id).or_default().info = info;
+            }
+        }
+        for (owner, field) in found
+            .messages::<FieldSchema>(reader, keys, table::FIELDS)
+            .await?
+        {
+            if let Some(collection) = found.collections.get_mut(&owner) {
+                collection.fields.push(field);
+            }
+        }
+        for (owner, partition) in found
+            .messages::<PartitionInfo>(reader, keys, table::PARTITIONS)
+            .await?
+        {
+            if let Some(collection) = found.collections.get_mut(&owner) {
+                collection.partitions.push(partition);
+            }
+        }
+        for collection in found.collections.values_mut() {
+            // The system's own fields come last, as when the collection was announced.
+            let fields = &mut collection.fields;
+            fields.sort_by_key(|field| (field.field_id < 100, field.field_id));
+        }
+        Ok(found)
+    }
+
+    /// The messages of a table, each with the first ID in its key. Unknown fields are skipped.
+    async fn messages<M: Message + Default>(
+        &mut self,
+        reader: &KeyReader<'_>,
+        keys: &MilvusKeys,
+        table: &str,
+    ) -> EtcdResult<Vec<(i64, M)>> {
+        let mut messages = Vec::new();
+        for kv in reader.below(&keys.below(table)).await? {
+            let Some(rest) = keys.rest(table, &kv.key) else {
+                continue;
+            };
+            let mut ids = rest.split('/').map(|id| id.parse().unwrap_or(0));
+            let owner = ids.clone().next().unwrap_or(0);
+            let own = ids.next_back().filter(|_| table != table::FIELDS);
+            if kv.value == DELETED {
+                self.deleted.extend(own);
+                continue;
+            }
+            match M::decode(&kv.value[..]) {
+                Ok(message) => messages.push((owner, message)),
+                Err(error) => {
+                    self.unreadable.extend(own);
+                    self.damaged.push(told(table, rest, &error.to_string()));
+                }
+            }
+        }
+        Ok(messages)
+    }
+}
+
+/// The keys of a table, without its name, and their values. Deleted ones are left out.
+pub(crate) async fn table_values(
+    reader: &KeyReader<'_>,
+    keys: &MilvusKeys,
+    table: &str,
+) -> EtcdResult<Vec<(String, Bytes)>> {
+    let found = reader.below(&keys.below(table)).await?;
+    let live = found.into_iter().filter(|kv| kv.value != DELETED);
+    let value = |kv: KeyValue| Some((keys.rest(table, &kv.key)?.to_owned(), kv.value));
+    Ok(live.filter_map(value).collect())
+}

@@ -1,0 +1,231 @@
+//! Sizes and growth of prefixes. They are counted by reading the keys, so writes pay nothing for them.
+//!
+//! Every replica counts the whole keyspace every few minutes, and keeps an hour of these samples. Growth is the
+//! difference from the oldest.
+
+use std::cmp::Reverse;
+use std::collections::VecDeque;
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use quorate_etcd::inspect::{count_keys, first_change};
+use quorate_etcd::prefix_sizes::{PrefixSizes, Size, SizeCounter};
+use quorate_meta::byte_text::escape;
+use quorate_rpc::proto::quorate::keys::{GetUsageResponse, PrefixUsage, Store};
+use tokio::time::{Instant, sleep};
+
+use super::KeyScope;
+use crate::error::EtcdResult;
+use crate::server::EtcdServer;
+
+/// Keys that are read at a time. A pause as long as the read follows.
+const SLICE_KEYS: usize = 5000;
+/// How long a request may count.
+const REQUEST_TIME_MAX: Duration = Duration::from_secs(15);
+/// A count is used again for this many times the time that it took.
+const REUSE_FACTOR: u32 = 10;
+const CACHED_MAX: usize = 8;
+const FIRST_SAMPLE_AFTER: Duration = Duration::from_secs(60);
+/// Samples are at least this far apart, and take at most one part in [`SAMPLE_SHARE`] of the time.
+const SAMPLE_INTERVAL: Duration = Duration::from_secs(300);
+const SAMPLE_SHARE: u32 = 100;
+const GROWTH_PERIOD: Duration = Duration::from_secs(3600);
+/// Prefixes in a response for their bytes; then for their keys, and for their growth.
+const LISTED: [usize; 3] = [30, 10, 10];
+
+struct Counted {
+    prefix: Vec<u8>,
+    sizes: PrefixSizes,
+    /// The store's revision, and the time, when counting began.
+    revision: i64,
+    began: Instant,
+    took: Duration,
+    is_partial: bool,
+}
+
+/// Recent counts of this replica.
+#[derive(Default)]
+pub(crate) struct UsageCounts {
+    cached: Mutex<VecDeque<Arc<Counted>>>,
+    /// Of all keys, oldest first.
+    samples: Mutex<VecDeque<(Instant, Arc<Counted>)>>,
+    /// Requests count one at a time.
+    turn: tokio::sync::Mutex<()>,
+}
+
+impl UsageCounts {
+    /// A count that is still useful at this revision, and its age.
+    fn reusable(&self, prefix: &[u8], revision: i64) -> Option<(Arc<Counted>, Duration)> {
+        let cached = self.cached.lock();
+        let counted = cached.iter().find(|it| it.prefix == prefix)?.clone();
+        let age = counted.began.elapsed();
+        match counted.revision == revision && !counted.is_partial {
+            true => Some((counted, Duration::ZERO)),
+            // A quick count is never worth reusing.
+            false if counted.took < Duration::from_millis(100) => None,
+            false => (age < counted.took * REUSE_FACTOR).then_some((counted, age)),
+        }
+    }
+
+    fn remember(&self, counted: &Arc<Counted>) {
+        let mut cached = self.cached.lock();
+        cached.retain(|it| it.prefix != counted.prefix);
+        cached.push_front(counted.clone());
+        cached.truncate(CACHED_MAX);
+    }
+
+    fn add_sample(&self, counted: Arc<Counted>, at: Instant) {
+        let mut samples = self.samples.lock();
+        while samples.len() > 1
+            && samples
+                .front()
+                .is_some_and(|(old, _)| at - *old > GROWTH_PERIOD)
+        {
+            samples.pop_front();
+        }
+        samples.push_back((at, counted));
+    }
+}
+
+fn usage_of(prefix: &[u8], size: Size, before: Option<Size>) -> PrefixUsage {
+    PrefixUsage {
+        prefix: escape(prefix),
+        keys: size.keys,
+        bytes: size.bytes,
+        keys_growth: before.and_then(|before| size.keys.checked_signed_diff(before.keys)),
+        bytes_growth: before.and_then(|before| size.bytes.checked_signed_diff(before.bytes)),
+    }
+}
+
+fn most_notable(mut rest: Vec<PrefixUsage>) -> Vec<PrefixUsage> {
+    let orders: [fn(&PrefixUsage) -> i128; 3] = [
+        |it| it.bytes.into(),
+        |it| it.keys.into(),
+        |it| it.bytes_growth.unwrap_or(0).into(),
+    ];
+    let mut listed = Vec::new();
+    for (order, most) in orders.into_iter().zip(LISTED) {
+        rest.sort_by_key(|it| Reverse(order(it)));
+        listed.extend(rest.drain(..most.min(rest.len())));
+    }
+    listed.sort_by_key(|it| Reverse(it.bytes));
+    listed
+}
+
+fn sum(one: Size, other: Size) -> Size {
+    Size {
+        keys: one.keys + other.keys,
+        bytes: one.bytes + other.bytes,
+    }
+}
+
+impl EtcdServer {
+    /// Counts the keys with a prefix, unless that was done recently. Also returns the count's age.
+    async fn count(
+        &self,
+        prefix: &[u8],
+        until: Option<Instant>,
+    ) -> EtcdResult<(Arc<Counted>, Duration)> {
+        let (revision, began) = (self.head()?.revision, Instant::now());
+        if let Some(reusable) = self.usage.reusable(prefix, revision) {
+            return Ok(reusable);
+        }
+        let (mut counter, mut from) = (SizeCounter::new(prefix), Vec::new());
+        let is_partial = loop {
+            let slice_began = Instant::now();
+            let slice = self.search(|rows| count_keys(rows, &mut counter, &from, SLICE_KEYS));
+            match slice.await? {
+                None => break false,
+                Some(_) if until.is_some_and(|until| Instant::now() >= until) => break true,
+                Some(next) => from = next,
+            }
+            sleep(slice_began.elapsed()).await;
+        };
+        let counted = Arc::new(Counted {
+            prefix: prefix.to_vec(),
+            sizes: counter.finish(),
+            revision,
+            began,
+            took: began.elapsed(),
+            is_partial,
+        });
+        self.usage.remember(&counted);
+        Ok((counted, Duration::ZERO))
+    }
+
+    /// Takes the samples that growth is measured against. Never ends.
+    pub async fn sample_usage(&self) -> Infallible {
+        sleep(FIRST_SAMPLE_AFTER).await;
+        loop {
+            let began = Instant::now();
+            match self.count(&[], None).await {
+                Ok((counted, _)) if counted.is_partial => {}
+                Ok((counted, age)) => self.usage.add_sample(counted, began - age),
+                Err(error) => tracing::debug!(%error, "failed to count keys by prefix"),
+            }
+            sleep(SAMPLE_INTERVAL.max(began.elapsed() * SAMPLE_SHARE)).await;
+        }
+    }
+
+    /// The largest and fastest-growing prefixes of a scope.
+    ///
+    /// # Errors
+    /// This replica cannot serve reads, or the disk failed.
+    pub async fn usage(&self, scope: &KeyScope) -> EtcdResult<GetUsageResponse> {
+        self.node.barrier().await?;
+        let until = Instant::now() + REQUEST_TIME_MAX;
+        let _turn = self.usage.turn.lock().await;
+        let oldest = self.usage.samples.lock().front().cloned();
+        let mut response = GetUsageResponse::default();
+        let (mut total, mut total_before) = (Size::default(), Some(Size::default()));
+        for prefix in &scope.prefixes {
+            let (counted, age) = self.count(prefix, Some(until)).await?;
+            let sample = oldest.as_ref().filter(|_| !counted.is_partial);
+            let before = |prefix: &[u8]| sample?.1.sizes.get(prefix);
+            let mut parts = counted.sizes.breakdown();
+            if parts.is_empty() && !scope.is_whole() {
+                parts.push((prefix, counted.sizes.total()));
+            }
+            let parts = parts.into_iter();
+            response
+                .prefixes
+                .extend(parts.map(|(part, size)| usage_of(part, size, before(part))));
+            total = sum(total, counted.sizes.total());
+            total_before = total_before
+                .zip(before(prefix))
+                .map(|(one, other)| sum(one, other));
+            response.is_partial |= counted.is_partial;
+            response.age_ms = response
+                .age_ms
+                .max(u64::try_from(age.as_millis()).unwrap_or(0));
+            if oldest.is_none() && prefix.is_empty() && !counted.is_partial {
+                self.usage.add_sample(counted.clone(), counted.began);
+            }
+        }
+        Ok(GetUsageResponse {
+            total: Some(usage_of(&scope.requested, total, total_before)),
+            prefixes: most_notable(response.prefixes),
+            growth_seconds: oldest.map_or(0, |(at, _)| at.elapsed().as_secs().max(1)),
+            store: (!scope.is_bound).then(|| self.store()).transpose()?,
+            ..response
+        })
+    }
+
+    fn store(&self) -> EtcdResult<Store> {
+        self.read(|rows| {
+            let head = quorate_etcd::head(rows)?;
+            let oldest = first_change(rows, head.compacted)?;
+            Ok(Store {
+                revision: head.revision,
+                compacted_revision: head.compacted,
+                keys: head.keys,
+                bytes: head.live_bytes,
+                history_bytes: head.past_bytes,
+                history_from_ms: oldest.map_or(0, |(_, at_ms)| at_ms),
+                leases: head.leases,
+            })
+        })
+    }
+}

@@ -1,0 +1,139 @@
+//! The doctor's report as text.
+
+use quorate_rpc::proto::quorate::doctor::{CollectionStorage, Finding, MilvusReport};
+
+use super::{ClusterReport, Report};
+use crate::answer::{TableColumn, bytes, format_table, or_dash};
+use quorate_meta::text::escape_control_chars;
+
+/// Rows of each table, and examples of each finding. JSON has more.
+const ROWS_MAX: usize = 10;
+const EXAMPLES_SHOWN: usize = 5;
+
+fn findings(found: &[Finding], not_checked: &[String]) -> String {
+    let mut lines = Vec::new();
+    for it in found {
+        lines.push(format!(
+            "{} {}: {}",
+            it.severity.to_uppercase(),
+            it.check,
+            it.problem
+        ));
+        let shown = it.examples.iter().take(EXAMPLES_SHOWN);
+        let more = it.count.saturating_sub(shown.len() as u64);
+        lines.extend(shown.map(|example| format!("  - {example}")));
+        lines.extend((more > 0).then(|| format!("  - and {more} more")));
+        lines.extend([format!("  What to do: {}.", it.advice), String::new()]);
+    }
+    lines.extend(found.is_empty().then(|| "no problems found".to_owned()));
+    lines.extend(
+        not_checked
+            .iter()
+            .map(|text| format!("not checked: {text}")),
+    );
+    let lines: Vec<_> = lines
+        .iter()
+        .map(|line| escape_control_chars(line))
+        .collect();
+    lines.join("\n").trim_end().to_owned()
+}
+
+/// The first rows of a table; none without rows.
+fn table(
+    columns: &[TableColumn],
+    rows: impl ExactSizeIterator<Item = Vec<String>>,
+) -> Option<String> {
+    let more = match rows.len() {
+        0 => return None,
+        1..=ROWS_MAX => String::new(),
+        all => format!("\n and {} more; -o json lists all", all - ROWS_MAX),
+    };
+    Some(format_table(columns, rows.take(ROWS_MAX)) + &more)
+}
+
+fn storage(collections: &[CollectionStorage]) -> Option<String> {
+    let columns = [
+        TableColumn::Text("object store"),
+        TableColumn::Number("id"),
+        TableColumn::Number("live"),
+        TableColumn::Number("dropped"),
+        TableColumn::Number("unknown"),
+        TableColumn::Number("not checked"),
+    ];
+    let rows = collections.iter().map(|it| {
+        let sizes = [
+            it.live_bytes,
+            it.dropped_bytes,
+            it.unknown_bytes,
+            it.not_checked_bytes,
+        ];
+        [or_dash(&it.name), it.id.to_string()]
+            .into_iter()
+            .chain(sizes.map(bytes))
+            .collect()
+    });
+    table(&columns, rows)
+}
+
+fn cluster(report: &ClusterReport) -> Vec<String> {
+    let found = findings(&report.findings, &report.not_checked);
+    ["== Cluster".to_owned()]
+        .into_iter()
+        .chain(storage(&report.storage))
+        .chain([found])
+        .collect()
+}
+
+fn milvus(report: &MilvusReport) -> Vec<String> {
+    let MilvusReport {
+        release,
+        revision,
+        collections,
+        live_segments,
+        dropped_segments,
+        files,
+        ..
+    } = report;
+    let mut heading = format!(
+        "== Milvus at {} (release {release})\nrevision {revision}: {collections} collections",
+        escape_control_chars(&report.root_path)
+    );
+    if !report.has_quorate_datacoord {
+        heading += &format!(
+            ", {live_segments} live and {dropped_segments} dropped segments, {files} files checked"
+        );
+    }
+    let columns = [
+        TableColumn::Text("table"),
+        TableColumn::Number("keys"),
+        TableColumn::Number("size"),
+    ];
+    let rows = report
+        .tables
+        .iter()
+        .map(|it| vec![it.table.clone(), it.keys.to_string(), bytes(it.bytes)]);
+    let parts = [heading]
+        .into_iter()
+        .chain(table(&columns, rows))
+        .chain(storage(&report.storage));
+    parts
+        .chain([findings(&report.findings, &report.not_checked)])
+        .collect()
+}
+
+pub(super) fn of(report: &Report) -> String {
+    let mut parts: Vec<String> = report.cluster.iter().flat_map(cluster).collect();
+    parts.extend(report.milvus.iter().flat_map(milvus));
+    parts.extend(
+        report
+            .not_checked
+            .iter()
+            .map(|text| format!("not checked: {}", escape_control_chars(text))),
+    );
+    parts.extend(match report.findings().count() {
+        0 => None,
+        1 => Some("1 problem needs attention".to_owned()),
+        problems => Some(format!("{problems} problems need attention")),
+    });
+    parts.join("\n\n")
+}

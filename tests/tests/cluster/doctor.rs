@@ -1,0 +1,157 @@
+//! `quorate doctor` as an operator runs it. `tests/milvus` checks a real Milvus.
+
+use quorate_tests::cluster::{Cluster, Options, curl, run, until};
+use serde_json::{Value, json};
+use tokio::io::AsyncWriteExt;
+
+use crate::backup::filled;
+use crate::etcd_user::User;
+use crate::milvus_mode::alarm_named;
+
+/// The exit code and the report.
+async fn doctor(cluster: &Cluster, args: &[&str]) -> (Option<i32>, Value) {
+    let output = cluster
+        .cli(&[&["doctor", "-o", "json"], args].concat())
+        .await;
+    (
+        output.status.code(),
+        serde_json::from_slice(&output.stdout).unwrap_or_default(),
+    )
+}
+
+fn checks(part: &Value) -> Vec<&str> {
+    let findings = part["findings"].as_array().into_iter().flatten();
+    findings.map(|it| it["check"].as_str().unwrap()).collect()
+}
+
+#[tokio::test]
+async fn it_finds_a_lost_file_a_dead_replica_and_a_lost_quorum() {
+    let mut cluster = filled(3).await;
+    let (code, report) = doctor(&cluster, &[]).await;
+    assert_eq!((code, &report["ok"]), (Some(0), &json!(true)), "{report}");
+    assert_eq!(report["cluster"]["storage"][0]["name"], "docs");
+    assert!(
+        report["cluster"]["not_checked"][0]
+            .as_str()
+            .unwrap()
+            .contains("backup")
+    );
+
+    let followers = [1, 2].map(async |step| (cluster.leader().await + step) % 3);
+    let followers = futures::future::join_all(followers).await;
+    cluster.kill_replica(followers[0]).await;
+    std::fs::remove_dir_all(cluster.object_store().join("stats_log")).unwrap();
+    until("both are found", async || {
+        let (code, report) = doctor(&cluster, &[]).await;
+        (code == Some(4) && checks(&report["cluster"]) == ["segment-files", "replicas"])
+            .then_some(())
+    })
+    .await;
+
+    cluster.kill_replica(followers[1]).await;
+    let report = until(
+        "the last replica reports that it has no quorum",
+        async || {
+            let (code, report) = doctor(&cluster, &["--timeout", "4"]).await;
+            (code == Some(3) && report["cluster"]["findings"][0]["severity"] == "critical")
+                .then_some(report)
+        },
+    )
+    .await;
+    assert_eq!(report["cluster"]["serving"], false);
+    assert!(
+        report["not_checked"][0]
+            .as_str()
+            .unwrap()
+            .contains("no leader")
+    );
+}
+
+#[tokio::test]
+async fn a_setting_that_differs_is_named_with_its_replica() {
+    let mut cluster = Cluster::start(Options::new(3, 0).patient()).await;
+    let odd = cluster.follower().await;
+    cluster.set("dataCoord.enableCompaction", false);
+    cluster.kill_replica(odd).await;
+    cluster.start_replica(odd);
+    let text = format!("false on replica {}", odd + 1);
+    alarm_named(&cluster, "settings-differ", Some(&text)).await;
+    assert_eq!(cluster.cli(&["status"]).await.status.code(), Some(4));
+    let (code, report) = doctor(&cluster, &[]).await;
+    assert_eq!(
+        (code, checks(&report["cluster"])),
+        (Some(4), vec!["settings-differ"])
+    );
+    let example = report["cluster"]["findings"][0]["examples"][0]
+        .as_str()
+        .unwrap();
+    assert!(
+        example.starts_with("dataCoord.enableCompaction is ") && example.contains(&text),
+        "{example}"
+    );
+}
+
+#[tokio::test]
+async fn the_cluster_the_console_its_etcd_port_and_a_snapshot_give_one_report() {
+    let cluster = Cluster::start(Options::new(1, 0)).await;
+    let user = User::new(&cluster, 0, "");
+    let etcd = cluster.etcd_endpoints().join(",");
+    assert_eq!(
+        doctor(&cluster, &["--from", &etcd]).await.0,
+        Some(1),
+        "there is no Milvus"
+    );
+    for number in 0..200 {
+        user.put_bytes(&format!("m/meta/root-coord/other/{number}"), 10)
+            .await
+            .unwrap();
+    }
+    user.put_bytes("m/meta/querycoord-collection-loadinfo/7", 0)
+        .await
+        .unwrap();
+    let (code, own) = doctor(&cluster, &[]).await;
+    assert_eq!(
+        (code, checks(&own["milvus"][0])),
+        (Some(4), vec!["load-without-collection"])
+    );
+    assert_eq!(own["milvus"][0]["tables"][0]["keys"], 200);
+
+    let path = cluster.folder().join("snapshot.db").display().to_string();
+    let mut file = tokio::fs::File::create(&path).await.unwrap();
+    let request = quorate_rpc::proto::etcd::SnapshotRequest {};
+    let mut blobs = user
+        .maintenance()
+        .snapshot(request)
+        .await
+        .unwrap()
+        .into_inner();
+    while let Some(part) = blobs.message().await.unwrap() {
+        file.write_all(&part.blob).await.unwrap();
+    }
+    file.flush().await.unwrap();
+    for source in [["--from", &etcd], ["--from-file", &path]] {
+        let (code, report) = doctor(&cluster, &source).await;
+        assert_eq!(
+            (code, &report["cluster"], &report["milvus"]),
+            (Some(4), &Value::Null, &own["milvus"])
+        );
+    }
+    let shown = until("the console has a result", async || {
+        let (_, shown) = curl(cluster.ports(0).client, "GET /api/v1/doctor/milvus", "").await;
+        (shown["is_running"] == false).then_some(shown)
+    })
+    .await;
+    assert_eq!(checks(&shown["reports"][0]), ["load-without-collection"]);
+
+    let absent = cluster.folder().join("absent").display().to_string();
+    for (args, code) in [
+        (["--root-path", "typo"], 1),
+        (["--object-store", &absent], 2),
+        (["--from-file", &absent], 1),
+    ] {
+        assert_eq!(doctor(&cluster, &args).await.0, Some(code), "{args:?}");
+    }
+    assert!(!std::path::Path::new(&absent).exists());
+    let not_a_snapshot = run(&["doctor", "--from-file", "data/sample.parquet"], &[]).await;
+    assert_eq!(not_a_snapshot.status.code(), Some(1));
+}

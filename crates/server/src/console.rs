@@ -23,7 +23,7 @@ const PAGE: &str = "/";
 const PAGE_OF_COMMAND: &str = "";
 const HTML: &str = include_str!("console/page.html");
 /// The modules of the script. Each stands behind those that it needs while it begins.
-const MODULES: [&str; 14] = [
+const MODULES: [&str; 17] = [
     include_str!("console/dom.js"),
     include_str!("console/format.js"),
     include_str!("console/api.js"),
@@ -37,6 +37,9 @@ const MODULES: [&str; 14] = [
     include_str!("console/segment.js"),
     include_str!("console/work.js"),
     include_str!("console/happened.js"),
+    include_str!("console/keys.js"),
+    include_str!("console/key.js"),
+    include_str!("console/doctor.js"),
     include_str!("console/main.js"),
 ];
 

@@ -5,11 +5,13 @@
 
 const TOKEN = 'quorate-token';
 const READ_MS_MAX = 5000;
+/** Routes that work for longer. Failing over early would start the same scan on every replica. */
+const SLOW_READ_MS_MAX = { 'keys/usage': 35_000, 'doctor/milvus': 15_000 };
 const CHANGE_MS_MAX = 60_000;
 /** Time between two searches for a replica that knows a leader. */
 const SEARCH_MS = 15_000;
 /** Routes that a replica serves without a leader. Their responses never have the stale headers. */
-const LOCAL_ROUTES = ['whoami', 'status', 'replicas', 'history'];
+const LOCAL_ROUTES = ['whoami', 'status', 'replicas', 'history', 'keys/activity'];
 const HOST_HINT = 'A reverse proxy must forward the Host header unchanged (nginx: proxy_set_header Host $http_host;).';
 
 /** A response that is not from a replica, such as a proxy's error page. Its body is never shown. */
@@ -126,7 +128,7 @@ async function send(base, method, path, fields, ms) {
 /** The same without fields that an older replica does not know. */
 async function attempt(base, path, fields) {
   try {
-    return await send(base, 'GET', path, fields, READ_MS_MAX);
+    return await send(base, 'GET', path, fields, SLOW_READ_MS_MAX[path] ?? READ_MS_MAX);
   } catch (error) {
     const unknown = error.code === 400 && /unknown field "(\w+)"/.exec(error.message)?.[1];
     if (!unknown || !(unknown in fields)) throw error;

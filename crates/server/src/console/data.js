@@ -2,10 +2,10 @@
 import { forCollection, forDropped, restorable } from './actions.js';
 import { read } from './api.js';
 import { el } from './dom.js';
-import { feed, whole } from './feeds.js';
+import { feed, peek, whole } from './feeds.js';
 import { count, moment, msOf, size } from './format.js';
 import { charts, hoursOf, past, times } from './health.js';
-import { ROWS, changed, choose, paged, part, table, tiles, to } from './parts.js';
+import { ROWS, badge, changed, choose, paged, part, table, tiles, to } from './parts.js';
 
 /** What collections can be sorted by, with the column's title. */
 const ORDERS = {
@@ -238,6 +238,40 @@ function schemaTable({ fields }) {
   return table('Schema', ['field', 'type', 'parameters', 'properties', 'description'], rows, 'No fields.');
 }
 
+/** Milvus's API reports an empty list as an error. */
+async function indexesOf(id) {
+  try {
+    return (await read('indexes', { collection_id: id })).index_infos;
+  } catch (error) {
+    if (error.message.includes('index not found')) return [];
+    throw error;
+  }
+}
+
+const INDEX_LEVELS = { finished: 'ok', failed: 'bad' };
+
+function indexTable(indexes, fields) {
+  const rows = indexes.map(index => {
+    const parameters = index.index_params.filter(({ key }) => key !== 'index_type');
+    return {
+      key: index.index_id,
+      cells: [
+        index.index_name,
+        fields.find(field => String(field.field_id) === String(index.field_id))?.name ?? index.field_id,
+        el('code', null, index.index_params.find(({ key }) => key === 'index_type')?.value),
+        parameters.map(({ key, value }) => `${key}=${value}`).join(', '),
+        [
+          badge(INDEX_LEVELS[index.state] ?? 'dim', index.state.replaceAll('_', ' ')),
+          ' ',
+          index.index_state_fail_reason,
+        ],
+        `${count(index.indexed_rows)} of ${count(index.total_rows)}`,
+      ],
+    };
+  });
+  return table('Indexes', ['index', 'field', 'type', 'parameters', 'state', '#indexed rows'], rows, 'No indexes.');
+}
+
 const settingsTable = properties =>
   table(
     'Settings',
@@ -253,17 +287,22 @@ const absent = (dropped, name) => [
 ];
 
 const one = {
-  feeds: ({ name, query }) => ({
-    listed: { key: `segments of ${name} ${query}`, seconds: 10, load: () => segmentsOf(name, query) },
-    dropped: feed('dropped', {}, 60),
-  }),
-  draw: ({ listed, dropped }, { name, query }) => {
+  feeds({ name, query }) {
+    const listed = { key: `segments of ${name} ${query}`, seconds: 10, load: () => segmentsOf(name, query) };
+    const id = peek(listed)?.collection.id;
+    return {
+      listed,
+      dropped: feed('dropped', {}, 60),
+      ...(id && { indexes: { key: `indexes of ${id}`, seconds: 10, load: () => indexesOf(id) } }),
+    };
+  },
+  draw: ({ listed, dropped, indexes }, { name, query }) => {
     if (listed.error?.code === 404) return absent(dropped, name);
-    return part(listed, answer => details(answer, query));
+    return part(listed, answer => details(answer, indexes, query));
   },
 };
 
-function details({ collection, found, more }, query) {
+function details({ collection, found, more }, indexes, query) {
   return [
     el(
       'div',
@@ -287,13 +326,8 @@ function details({ collection, found, more }, query) {
     ]),
     el('h2', null, 'Schema'),
     schemaTable(collection.schema ?? { fields: [] }),
-    el(
-      'p',
-      { class: 'dim' },
-      'To see its indexes, run ',
-      el('code', null, `quorate index list --collection ${collection.id}`),
-      '.',
-    ),
+    el('h2', null, 'Indexes'),
+    part(indexes, list => indexTable(list, collection.schema?.fields ?? [])),
     el('h2', null, 'Settings'),
     settingsTable(collection.properties ?? []),
     el('h2', null, 'Partitions'),

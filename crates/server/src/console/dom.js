@@ -65,6 +65,7 @@ function align(there, wanted) {
     if (there.data !== wanted.data) there.data = wanted.data;
     return;
   }
+  if (there.localName === 'details') wanted.open = there.open;
   for (const { name } of [...there.attributes]) if (!wanted.hasAttribute(name)) there.removeAttribute(name);
   for (const { name, value } of wanted.attributes)
     if (there.getAttribute(name) !== value) there.setAttribute(name, value);

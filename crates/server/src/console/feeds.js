@@ -109,10 +109,11 @@ export function look(feeds, then) {
   }
 }
 
-async function renew({ key, seconds, load, isSteady }) {
+/** `seconds` is a number, or a function of the last response. */
+async function renew({ key, seconds: interval, load, isSteady }) {
   const got = known.get(key) ?? { failures: 0 };
   known.set(key, got);
-  Object.assign(got, { isAsked: true, isExpired: false, seconds });
+  Object.assign(got, { isAsked: true, isExpired: false });
   const began = Date.now();
   try {
     got.value = await load(got.value);
@@ -124,11 +125,12 @@ async function renew({ key, seconds, load, isSteady }) {
     got.error = error;
     got.failures += 1;
   }
-  got.isAsked = false;
+  const seconds = typeof interval === 'function' ? interval(got.value) : interval;
+  Object.assign(got, { isAsked: false, seconds });
   const pace = Date.now() - used > IDLE_MS ? IDLE_FACTOR : 1;
   const backoff = Math.min(WAIT_MS_MAX, (Date.now() - began) * PAUSE_FACTOR);
   const pause = isSteady ? seconds * 1000 : Math.max(seconds * 1000 * pace, backoff);
-  const retry = Math.min(isSteady ? pause : WAIT_MS_MAX, 1000 * 2 ** got.failures);
+  const retry = Math.min(isSteady ? pause : Infinity, WAIT_MS_MAX, 1000 * 2 ** got.failures);
   // Not all pages that were opened at the same time ask at the same time.
   got.next = Date.now() + (got.error ? retry : pause) * (0.8 + Math.random() / 5);
   // A response that was under way during a change may not include it.

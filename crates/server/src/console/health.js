@@ -23,6 +23,13 @@ const isWell = replica => replica.answers && replica.health === 'ready';
 const hasData = status =>
   ['collections', 'segments', 'channels', 'data_nodes', 'index_nodes'].some(name => Number(status[name]) > 0);
 
+const FIRST_KEY = feed('keys', { limit: 1 }, last => (last?.entries.length > 0 ? 60 : 10));
+/** Every usage response has the store's totals. This prefix has no keys in practice, so nothing is scanned. */
+const KEY_TOTALS = steady(feed('keys/usage', { prefix: '\\xff'.repeat(8) }, 60));
+
+/** Whether the etcd keyspace has keys. Undefined until that is known. */
+export const usesKeys = ({ firstKey }) => firstKey.value && firstKey.value.entries.length > 0;
+
 /** The feeds that every page needs for the verdict and the navigation. */
 export function vitals() {
   const status = steady(feed('status', {}, 10));
@@ -34,6 +41,7 @@ export function vitals() {
     status,
     nodeEvents,
     out: steady(feed('running-out', {}, 30)),
+    firstKey: FIRST_KEY,
     ...(!isEmpty && { nodes: steady(whole('nodes', 'nodes', {}, 10)) }),
     ...(isEmpty && { dropped: feed('dropped', {}, 60) }),
     ...(hasLosses && { actions: steady(events(['action'], 10)) }),
@@ -260,6 +268,7 @@ function summary(got) {
   const writes = all && !got.history.error && linesOf(got.history.value ?? { series: [] }, 'writes_per_second')[0];
   const rate = writes?.values?.at(-1) ?? null;
   const backup = status?.backup;
+  const store = all && got.keyTotals && isCurrent(got.keyTotals) ? got.keyTotals.value.store : undefined;
   return tiles([
     {
       label: 'Replicas',
@@ -279,6 +288,17 @@ function summary(got) {
       value: free.length > 0 ? size(Math.min(...free)) : null,
       note: free.length > 0 && 'on the fullest replica',
     },
+    usesKeys(got) && {
+      label: 'Keys',
+      value: store && count(store.keys),
+      note: store && (usesData(got) ? size(store.bytes) : `revision ${count(store.revision)}`),
+    },
+    usesKeys(got) &&
+      !usesData(got) && {
+        label: 'Size of keys',
+        value: store && size(store.bytes),
+        note: store && `and ${size(store.history_bytes)} of history`,
+      },
     usesData(got) && nodeTile(got),
     usesData(got) && {
       label: 'Collections',
@@ -397,6 +417,7 @@ export const health = {
   feeds: ({ query }) => ({
     history: past(hoursOf(query)),
     told: events(['leader', 'replica'], 15),
+    ...(peek(FIRST_KEY)?.entries.length > 0 && { keyTotals: KEY_TOTALS }),
   }),
   draw: (got, { query }) => [
     banner(verdict(got)),

@@ -2,18 +2,24 @@
 import { awaitToken, hasToken, isHandedOn, learn, link, sign, signOut } from './api.js';
 import { outcome } from './dialog.js';
 import { el, update } from './dom.js';
-import { answers, expire, feed, forget, look } from './feeds.js';
+import { answers, expire, feed, forget, look, peek } from './feeds.js';
 import { data } from './data.js';
 import { happened } from './happened.js';
 import { span } from './format.js';
-import { banner, health, usesData, verdict, vitals } from './health.js';
+import { banner, health, usesData, usesKeys, verdict, vitals } from './health.js';
 import { afterActions, here, know, may, to } from './parts.js';
 import { probe } from './pictures.js';
 import { channel, segment } from './segment.js';
 import { node, work } from './work.js';
 
-const PAGES = { '': health, data, work, events: happened };
-const BELOW = { segment: ['data', segment], channel: ['data', channel], node: ['work', node] };
+const PAGES = { '': health, keys: keysPage, data, work, doctor: doctorPage, events: happened };
+const BELOW = {
+  key: ['keys', keyPage],
+  segment: ['data', segment],
+  channel: ['data', channel],
+  node: ['work', node],
+};
+const WHO = feed('whoami', {}, 120);
 /** Time between two looks for feeds whose time has come. */
 const LOOK_MS = 500;
 const main = document.getElementById('main');
@@ -31,11 +37,13 @@ let leader;
 const pageOf = ({ page }) =>
   Object.hasOwn(BELOW, page) ? BELOW[page] : Object.hasOwn(PAGES, page) ? [page, PAGES[page]] : ['', health];
 
-const feedsOf = place => ({
-  who: feed('whoami', {}, 120),
-  ...pageOf(place)[1].feeds(place),
-  ...vitals(),
-});
+/** Whether the caller's role is limited to key prefixes, and so can read only those keys. */
+const isRestricted = () => peek(WHO)?.key_prefixes?.length > 0;
+
+const feedsOf = place => ({ who: WHO, ...pageOf(place)[1].feeds(place), ...(!isRestricted() && vitals()) });
+
+/** The responses for a place. A restricted role has none about the cluster. */
+const responsesOf = feeds => ({ replicas: {}, status: {}, firstKey: {}, ...answers(feeds) });
 
 /** A box whose children become those of an element that is there. */
 const fill = (there, ...content) => update(there, el('div', null, content));
@@ -102,12 +110,9 @@ function connection() {
 }
 
 /** The error that calls for another token, if there is one. */
-const rejection = ({ who, replicas }) =>
-  [who.error, replicas.error].find(error => error?.code === 401) ??
+const rejection = ({ who, replicas, level, revisions }) =>
+  [who, replicas, level, revisions].map(got => got?.error).find(error => error?.code === 401) ??
   (who.error?.code === 403 && !who.error.isMissing ? who.error : undefined);
-
-/** Whether the caller's role is limited to key prefixes, and so cannot read the cluster's state. */
-const isRestricted = ({ who }) => who.value?.key_prefixes?.length > 0;
 
 function identity(got) {
   const [who, id] = [rejection(got) ? undefined : got.who.value, got.status.value?.cluster_id];
@@ -130,19 +135,17 @@ function identity(got) {
 function content(got, place) {
   const page = pageOf(place)[1];
   if (rejection(got)) return el('div', { class: 'gate', key: 'gate' }, signIn(rejection(got)));
-  if (isRestricted(got))
-    return el(
-      'div',
-      { class: 'gate', key: 'restricted' },
-      el('h1', null, 'Restricted access'),
-      el('p', null, `Your role is limited to keys under ${got.who.value.key_prefixes.join(', ')}.`),
-      el('p', null, 'The console needs a role without key prefixes.'),
-    );
   const current = verdict(got);
   const isUnused = page.isForData && usesData(got) === false;
   return [
     el('h1', null, titleOf(place)),
     connection(),
+    isRestricted() &&
+      el(
+        'p',
+        { class: 'dim', key: 'bounds' },
+        `Your role is limited to keys under ${got.who.value.key_prefixes.join(', ')}`,
+      ),
     page !== health && current.isUnknown && banner(current),
     isUnused
       ? el('p', { class: 'empty' }, 'Not in use. This page appears when the cluster has collections or data nodes.')
@@ -164,16 +167,19 @@ function drawClocks(got) {
 }
 
 function draw() {
+  if (isRestricted() && pageOf(here())[0] !== 'keys') history.replaceState(null, '', to('keys'));
   const place = here();
   const [entry] = pageOf(place);
-  const got = answers(feedsOf(place));
+  const got = responsesOf(feedsOf(place));
   know(got.who.value ?? {});
   if (got.replicas.value) heed(got.replicas.value.replicas);
   const hours = place.query.get('hours');
-  const isAdmitted = !rejection(got) && !isRestricted(got);
-  const open = Object.entries(PAGES).filter(
-    ([, { needs, isForData }]) => isAdmitted && (!needs || may(needs)) && (!isForData || usesData(got)),
-  );
+  const isAdmitted = !rejection(got);
+  const isOffered = ({ needs, isForData, isForKeys }) =>
+    isRestricted()
+      ? isForKeys
+      : (!needs || may(needs)) && (!isForData || usesData(got)) && (!isForKeys || usesKeys(got));
+  const open = Object.entries(PAGES).filter(([, page]) => isAdmitted && isOffered(page));
   fill(
     nav,
     open.map(([name, { title }]) =>
@@ -182,7 +188,9 @@ function draw() {
   );
   const { level, text } = verdict(got);
   drawnVerdict = text;
-  fill(live, isAdmitted && el('a', { href: to(''), class: `badge ${level}` }, text));
+  // Doctor checks more than the verdict does, so "Healthy" could contradict it.
+  const label = entry === 'doctor' && level === 'ok' ? 'Replicas ready' : text;
+  fill(live, isAdmitted && !isRestricted() && el('a', { href: to(''), class: `badge ${level}` }, label));
   fill(session, identity(got));
   drawClocks(got);
   document.title = `${titleOf(place)} – Quorate`;
@@ -194,7 +202,7 @@ function keepUp() {
   const feeds = feedsOf(here());
   look(feeds, draw);
   // The verdict expires even while a request hangs.
-  const got = answers(feeds);
+  const got = responsesOf(feeds);
   if (verdict(got).text === drawnVerdict) drawClocks(got);
   else draw();
 }
@@ -213,7 +221,14 @@ function again() {
 /** Starts over after the token has changed. */
 function restart() {
   forget();
+  concealValue();
   show();
+}
+
+/** What the page is about, without its filters. */
+function subject() {
+  const { page, name, query } = here();
+  return JSON.stringify([page, name, query.get('prefix'), query.get('key')]);
 }
 
 /** Functions of elements are called for events within them. */
@@ -236,17 +251,17 @@ main.addEventListener('pointermove', ({ target, clientX }) => {
 main.addEventListener('pointerout', ({ target }) => target.closest?.('svg') && probe(target.closest('figure'), null));
 document.addEventListener('visibilitychange', keepUp);
 addEventListener('hashchange', () => {
-  const { page, name } = here();
   // Another page begins at its top; a filter leaves everything in its place.
-  if (shown !== `${page}/${name}`) {
+  if (shown !== subject()) {
+    concealValue();
     main.focus({ preventScroll: true });
     scrollTo(0, 0);
   }
-  shown = `${page}/${name}`;
+  shown = subject();
   show();
 });
 afterActions(again);
 awaitToken(restart);
-shown = `${here().page}/${here().name}`;
+shown = subject();
 show();
 setInterval(keepUp, LOOK_MS);

@@ -14,6 +14,8 @@ export const know = told => {
   caller = told;
 };
 
+export const whoami = () => caller;
+
 /** Whether the caller may make this call, such as `POST /api/v1/flush`. The replicas check it themselves. */
 export function may(call) {
   if (caller.allowed?.length > 0) return caller.allowed.includes(call);
@@ -59,27 +61,35 @@ export const tiles = list =>
 /** A short state on a colored background. The level is `ok`, `warn`, `bad` or `dim`. */
 export const badge = (level, text) => el('span', { class: `badge ${level}` }, text);
 
-const lastOffset = list => Math.max(0, Math.ceil(list.length / ROWS) - 1) * ROWS;
-const offsetIn = (list, wanted) => Math.min(lastOffset(list), Math.max(0, Math.trunc(Number(wanted)) || 0));
+/** A bar for a share of the whole. */
+export const bar = (value, whole) =>
+  el(
+    'svg',
+    { class: 'bar', viewBox: '0 0 100 10', preserveAspectRatio: 'none', 'aria-hidden': 'true' },
+    el('rect', { class: 'fill c0', width: whole > 0 ? (value / whole) * 100 : 0, height: 10 }),
+  );
+
+const lastOffset = (list, rows) => Math.max(0, Math.ceil(list.length / rows) - 1) * rows;
+const offsetIn = (list, wanted, rows) => Math.min(lastOffset(list, rows), Math.max(0, Math.trunc(Number(wanted)) || 0));
 
 /** The page of a list at an offset from the URL. An invalid offset gives the nearest page. */
-export const pageOfList = (list, wanted) => list.slice(offsetIn(list, wanted)).slice(0, ROWS);
+export const pageOfList = (list, wanted, rows = ROWS) => list.slice(offsetIn(list, wanted, rows)).slice(0, rows);
 
 /** Draws one page of a list, followed by links to the others. `field` holds the offset in the URL. */
-export function paged(list, field, draw) {
-  const [from, last] = [offsetIn(list, here().query.get(field)), lastOffset(list)];
+export function paged(list, field, draw, rows = ROWS) {
+  const [from, last] = [offsetIn(list, here().query.get(field), rows), lastOffset(list, rows)];
   const step = (label, at) =>
     at === from ? el('span', { class: 'dim' }, label) : el('a', { href: changed({ [field]: at || '' }) }, label);
   return [
-    draw(pageOfList(list, from)),
-    list.length > ROWS &&
+    draw(pageOfList(list, from, rows)),
+    list.length > rows &&
       el(
         'p',
         { class: 'pager' },
-        el('span', null, `${count(from + 1)} to ${count(Math.min(list.length, from + ROWS))} of ${count(list.length)}`),
+        el('span', null, `${count(from + 1)} to ${count(Math.min(list.length, from + rows))} of ${count(list.length)}`),
         step('First', 0),
-        step('Previous', Math.max(0, from - ROWS)),
-        step('Next', Math.min(last, from + ROWS)),
+        step('Previous', Math.max(0, from - rows)),
+        step('Next', Math.min(last, from + rows)),
         step('Last', last),
       ),
   ];

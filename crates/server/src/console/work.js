@@ -6,7 +6,7 @@ import { el } from './dom.js';
 import { feed, isCurrent, steady, whole } from './feeds.js';
 import { count, many, moment, msOf, seconds, size, span } from './format.js';
 import { charts, hoursOf, linesOf, lostNodes, nodeTile, past, times } from './health.js';
-import { badge, button, menu, pageOfList, paged, part, table, tiles, to } from './parts.js';
+import { badge, bar, button, menu, pageOfList, paged, part, table, tiles, to } from './parts.js';
 
 /** Most compactions that one request returns. */
 const JOBS_MAX = 1000;
@@ -30,14 +30,6 @@ const undrain =
     await change('POST', `nodes/${id}/undrain`);
     return `Data node ${id} is back in service`;
   };
-
-/** A bar for a share of the whole. */
-const bar = (value, whole) =>
-  el(
-    'svg',
-    { class: 'bar', viewBox: '0 0 100 10', preserveAspectRatio: 'none', 'aria-hidden': 'true' },
-    el('rect', { class: 'fill c0', width: whole > 0 ? (value / whole) * 100 : 0, height: 10 }),
-  );
 
 /** How long one piece of a data node's work takes, if it has done any of late. */
 const took = speed => (Number(speed?.count) > 0 ? span(Number(speed.latency_us) / 1000) : '–');

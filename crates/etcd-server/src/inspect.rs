@@ -12,7 +12,7 @@ use quorate_meta::text::truncate;
 use quorate_rpc::status::not_applied;
 use tonic::Status;
 
-pub use browse::{ENTRIES_MAX, VALUE_SHOWN_BYTES_MAX};
+pub use browse::ENTRIES_MAX;
 pub(crate) use usage::UsageCounts;
 
 /// Longest prefix in a request. Responses repeat it.

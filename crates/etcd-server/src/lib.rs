@@ -26,7 +26,7 @@ pub use activity::{Activity, first_written, merge_activity};
 pub use command::change_as_leader;
 pub use error::{EtcdError, EtcdResult, client_status, no_leader, permission_denied};
 pub use import::IMPORTS_MAX;
-pub use inspect::{ENTRIES_MAX, KeyScope, VALUE_SHOWN_BYTES_MAX};
+pub use inspect::{ENTRIES_MAX, KeyScope};
 pub use metrics::METRICS;
 pub use server::{EtcdServer, RANGES_MAX};
 pub use settings::EtcdSettings;

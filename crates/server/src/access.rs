@@ -459,7 +459,9 @@ mod tests {
         let pages = Call::pages().iter().map(|page| ("GET ", page));
         let rows = methods.chain(pages).map(|(verb, call)| {
             let open_to = call.open_to.names();
-            format!("| `{verb}{}` | {open_to} |\n", call.path)
+            let short = call.path.rsplit_once('.').filter(|_| verb.is_empty());
+            let name = short.map_or(call.path, |(_, name)| name);
+            format!("| `{verb}{name}` | {open_to} |\n")
         });
         let text = with_rows(&written, "| Method | Allowed roles |\n", rows);
         if std::env::var_os("UPDATE_DOCS").is_some() {

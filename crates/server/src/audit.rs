@@ -233,13 +233,11 @@ impl Host {
             return format!("{method} on replica {}", coordinator.consensus().node_id());
         }
         let name_of = |id| {
-            Some(
-                coordinator
-                    .state()
-                    .collection(CollectionId(id))?
-                    .name
-                    .clone(),
-            )
+            let state = coordinator.state();
+            match state.collection(CollectionId(id)) {
+                Some(collection) => Some(collection.name.clone()),
+                None => Some(state.index(id)?.index.as_ref()?.name.clone()),
+            }
         };
         let about = action::about(request.message, &name_of);
         format!("{method} {about}").trim().to_owned()

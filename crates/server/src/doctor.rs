@@ -6,9 +6,8 @@ use std::time::Duration;
 
 use quorate_coord::Coordinator;
 use quorate_coord::alarm::Alarm;
-use quorate_coord::milvus::doctor::{CHECKPOINT_LAG_MAX, Check, EXAMPLES_MAX};
+use quorate_coord::milvus::doctor::{CHECKPOINT_LAG_MAX, Check, EXAMPLES_MAX, format_age};
 use quorate_meta::Ts;
-use quorate_meta::text::format_duration;
 use quorate_rpc::proto::quorate::admin::ReplicaState;
 use quorate_rpc::proto::quorate::doctor::{ExamineResponse, Finding};
 use tonic::Status;
@@ -96,7 +95,7 @@ fn checkpoints(coordinator: &Coordinator) -> Option<Finding> {
             .ms()
             .saturating_sub(Ts(channel.checkpoint.as_ref()?.ts).ms());
         let is_behind = Duration::from_millis(lag_ms) > CHECKPOINT_LAG_MAX;
-        is_behind.then(|| format!("{} is {} behind", channel.name, format_duration(lag_ms)))
+        is_behind.then(|| format!("{} is {} behind", channel.name, format_age(lag_ms)))
     });
     let examples: Vec<String> = behind.by_ref().take(EXAMPLES_MAX).collect();
     let count = (examples.len() + behind.count()) as u64;

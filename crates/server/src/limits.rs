@@ -4,7 +4,7 @@
 
 use quorate_coord::service::limits::*;
 use quorate_etcd::{COMPARED_KEYS_MAX, QUOTAS_MAX, READ_ROWS_MAX};
-use quorate_etcd_server::{IMPORTS_MAX, STREAM_WATCHES_MAX};
+use quorate_etcd_server::{ENTRIES_MAX, IMPORTS_MAX, STREAM_WATCHES_MAX};
 use quorate_meta::command::COMMAND_BYTES_MAX;
 use quorate_meta::decide::limits::{
     ACCESS_TOKENS_MAX, ACTIONS_MAX, CHANNELS_MAX, COMPACTION_SEGMENTS_MAX, EVENTS_MAX,
@@ -384,6 +384,11 @@ pub static LIMITS: &[Limit] = &[
     count(
         "entries per ListAudit response",
         ACTIONS_PAGE_MAX,
+        "paginated",
+    ),
+    count(
+        "entries per ListKeys response",
+        ENTRIES_MAX as u64,
         "paginated",
     ),
     count(

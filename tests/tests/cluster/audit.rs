@@ -25,7 +25,7 @@ async fn commands_that_change_something_are_recorded_with_author_names_and_outco
         ),
         (
             "index restore v --collection docs",
-            format!("RestoreIndex index v of {docs}"),
+            "RestoreIndex index v (".to_owned(),
         ),
         ("flush --collection docs", format!("Flush {docs}")),
         (
@@ -45,10 +45,11 @@ async fn commands_that_change_something_are_recorded_with_author_names_and_outco
                 .filter(|it| it["outcome"].as_str().is_some_and(|it| !it.is_empty()))
         })
         .await;
-        assert_eq!(
-            (&action["what"], &action["outcome"]),
-            (&what.into(), &"done".into())
+        assert!(
+            action["what"].as_str().unwrap().starts_with(&what),
+            "{action}"
         );
+        assert_eq!(action["outcome"], "done");
         assert!(
             action["who"].as_str().unwrap().starts_with("127."),
             "{action}"

@@ -141,8 +141,8 @@ async fn clients_of_all_replicas_are_named_and_a_bound_role_learns_only_of_its_p
     let request = quorate_rpc::proto::quorate::admin::CreateTokenRequest {
         name: "tenant".to_owned(),
         role: "writer".to_owned(),
+        expires_seconds: 3600,
         key_prefixes: vec!["own/".to_owned()],
-        ..Default::default()
     };
     let mut admin =
         quorate_rpc::proto::quorate::admin::admin_client::AdminClient::new(cluster.plain(0).await);

@@ -31,7 +31,7 @@ use survey::Survey;
 
 pub use super::stored::KeySource;
 pub use catalog::CHECKPOINT_LAG_MAX;
-pub use findings::{Check, EXAMPLES_MAX};
+pub use findings::{Check, EXAMPLES_MAX, counted, format_age};
 pub use quorate_etcd_server::{EtcdError, EtcdResult};
 pub use roots::{Roots, find_roots};
 
@@ -119,7 +119,12 @@ async fn examine_once(patient: &Patient<'_>) -> Result<MilvusReport, DoctorError
     let mut report = MilvusReport {
         root_path: root_path.to_owned(),
         revision: reader.revision,
-        collections: catalog.root.collections.len() as u64,
+        collections: catalog
+            .root
+            .collections
+            .values()
+            .filter(|it| !it.is_dropped())
+            .count() as u64,
         live_segments: totals.live,
         dropped_segments: totals.dropped,
         ..MilvusReport::default()

@@ -21,7 +21,7 @@ pub const ENTRIES_MAX: usize = 1000;
 /// Most versions of a key in a response.
 const VERSIONS_MAX: usize = 100;
 /// A longer value is cut.
-pub const VALUE_SHOWN_BYTES_MAX: usize = 64 << 10;
+const VALUE_SHOWN_BYTES_MAX: usize = 64 << 10;
 
 fn revision_of(version: &KeyVersion) -> KeyRevision {
     let metadata = &version.metadata;

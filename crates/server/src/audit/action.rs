@@ -79,12 +79,14 @@ fn segments(ids: &[i64]) -> String {
     }
 }
 
-/// What a request is about in a few words: IDs and names, no secrets. `name_of` finds the name of a collection.
+/// What a request is about in a few words: IDs and names, no secrets. `name_of` finds the name of a collection
+/// or an index.
 pub(super) fn about(request: &dyn Any, name_of: &dyn Fn(i64) -> Option<String>) -> String {
-    let collection = |name: &str, id: i64| match name_of(id).filter(|it| !it.is_empty()) {
-        Some(known) if name.is_empty() => format!("collection {known} ({id})"),
-        _ => named("collection", name, id),
+    let item = |kind: &str, name: &str, id: i64| match name_of(id).filter(|it| !it.is_empty()) {
+        Some(known) if name.is_empty() => format!("{kind} {known} ({id})"),
+        _ => named(kind, name, id),
     };
+    let collection = |name: &str, id: i64| item("collection", name, id);
     let part =
         |what: String, collection_id: i64| format!("{what} of {}", collection("", collection_id));
     let collected = |id: i64| match id {
@@ -104,7 +106,7 @@ pub(super) fn about(request: &dyn Any, name_of: &dyn Fn(i64) -> Option<String>) 
             "" => part("indexes".to_owned(), it.collection_id),
             name => part(format!("index {name}"), it.collection_id),
         };
-        RestoreIndexRequest, |it| part(named("index", &it.name, it.id), it.collection_id) + &renamed(&it.new_name);
+        RestoreIndexRequest, |it| part(item("index", &it.name, it.id), it.collection_id) + &renamed(&it.new_name);
         FlushRequest, |it| collection("", it.collection_id);
         ManualCompactionRequest, |it| collection(&it.collection_name, it.collection_id);
         GcControlRequest, |it| it.command().as_str_name();

@@ -187,7 +187,8 @@ impl Key {
             "snapshot.transferRate",
         ];
         let own = self.name.strip_prefix("quorate.");
-        own.is_none_or(|name| !OF_ONE_REPLICA.iter().any(|it| name.starts_with(it)))
+        let is_address = self.name == "dataCoord.port";
+        !is_address && own.is_none_or(|name| !OF_ONE_REPLICA.iter().any(|it| name.starts_with(it)))
     }
 
     /// The value in a configuration, spelled the same way however it was given.

@@ -15,7 +15,7 @@ use quorate_rpc::proto::milvus::data::FieldBinlog;
 use quorate_rpc::proto::quorate::doctor::CollectionStorage;
 
 use super::catalog::Catalog;
-use super::findings::{Check, Findings};
+use super::findings::{Check, Findings, counted};
 use super::segments::{insert_logs, is_live};
 use super::survey::Survey;
 use crate::milvus::stored::{Flaw, SegmentPage};
@@ -223,15 +223,16 @@ impl Inventory {
         }
         for (collection, (files, size)) in totals.old {
             let text = format!(
-                "{}: {files} files, {}",
+                "{}: {}, {}",
                 catalog.described(collection),
+                counted(files, "file"),
                 bytes(size)
             );
             findings.add(Check::UnknownFiles, &text);
         }
         if !self.unchecked.is_empty() {
-            let segments = self.unchecked.len();
-            findings.not_checked(format!("the files of {segments} segments that have a manifest, an unknown index layout or unreadable keys"));
+            let segments = counted(self.unchecked.len() as u64, "segment");
+            findings.not_checked(format!("the files of {segments} with a manifest, an unknown index layout or unreadable keys"));
         }
         let named = totals
             .storage

@@ -6,11 +6,11 @@ use std::time::Duration;
 use prost::Message;
 use quorate_etcd_server::EtcdResult;
 use quorate_meta::Ts;
-use quorate_meta::text::format_duration;
+use quorate_meta::model::compaction::MILVUS_IDS;
 use quorate_rpc::proto::milvus::index::IndexInfo;
 use quorate_rpc::proto::milvus::msg::MsgPosition;
 
-use super::findings::{Check, Findings};
+use super::findings::{Check, Findings, counted, format_age};
 use super::segments::SegmentTotals;
 use super::survey::Survey;
 use crate::milvus::stored::{KeyReader, RootCatalog, StoredCollection, table_values, told};
@@ -22,6 +22,8 @@ pub const CHECKPOINT_LAG_MAX: Duration = Duration::from_secs(3600);
 /// `dataCoord.gc.dropTolerance`, which is 3 h or a day by default.
 const DROP_SEGMENTS_MS_MAX: u64 = 3_600_000;
 const DROP_MS_MAX: u64 = 48 * 3_600_000;
+/// RootCoord deletes a tombstone after this time.
+const TOMBSTONE_MS: u64 = 24 * 3_600_000;
 /// QueryCoord's loaded collections.
 const LOADS: &str = "querycoord-collection-loadinfo";
 
@@ -144,7 +146,7 @@ impl Catalog {
         for id in self.loaded.iter().filter(|id| self.lacks(**id)) {
             findings.add(Check::LoadWithoutCollection, &format!("{LOADS}/{id}"));
         }
-        self.check_checkpoints(survey.now_ms, findings);
+        self.check_checkpoints(survey.now_ms, totals, findings);
         match survey.now_ms {
             Some(now_ms) => self.check_drops(now_ms, survey, totals, findings),
             None => findings.not_checked(
@@ -153,7 +155,12 @@ impl Catalog {
         }
     }
 
-    fn check_checkpoints(&self, now_ms: Option<u64>, findings: &mut Findings) {
+    fn check_checkpoints(
+        &self,
+        now_ms: Option<u64>,
+        totals: &SegmentTotals,
+        findings: &mut Findings,
+    ) {
         let collections = self.root.collections.values();
         let owners =
             collections.flat_map(|it| it.info.channels.iter().map(move |channel| (&**channel, it)));
@@ -163,11 +170,22 @@ impl Catalog {
         };
         for (channel, ts) in &self.checkpoints {
             let lag_ms = now_ms.map_or(0, |now_ms| now_ms.saturating_sub(Ts(*ts).ms()));
+            // An ID of Milvus is the timestamp of its allocation.
+            let is_forgotten = |id: i64| {
+                let was_in_use = id >= MILVUS_IDS.begin && id.unsigned_abs() < *ts;
+                was_in_use
+                    && lag_ms > TOMBSTONE_MS
+                    && self.lacks(id)
+                    && !totals.live_with_rows.contains_key(&id)
+            };
             match owners.get(&**channel) {
                 None if is_among(&self.root.unreadable, channel) => {}
                 // Milvus 2.3 keeps the checkpoint of a dropped collection that had no segments.
-                None if *ts == u64::MAX || is_among(&self.root.deleted, channel) => {
-                    findings.leftover_keys += 1
+                None if *ts == u64::MAX
+                    || is_among(&self.root.deleted, channel)
+                    || collection_in(channel).is_some_and(is_forgotten) =>
+                {
+                    findings.leftover_keys += 1;
                 }
                 None => findings.add(
                     Check::CheckpointWithoutCollection,
@@ -177,7 +195,7 @@ impl Catalog {
                     if owner.info.state == 0
                         && Duration::from_millis(lag_ms) > CHECKPOINT_LAG_MAX =>
                 {
-                    let (owner, lag) = (self.described(owner.info.id), format_duration(lag_ms));
+                    let (owner, lag) = (self.described(owner.info.id), format_age(lag_ms));
                     findings.add(
                         Check::CheckpointBehind,
                         &format!("{channel} of {owner} is {lag} behind"),
@@ -211,7 +229,7 @@ impl Catalog {
                 Some(age_ms)
                     if age_ms > DROP_MS_MAX || (age_ms > DROP_SEGMENTS_MS_MAX && live > 0) =>
                 {
-                    format!("for {}", format_duration(age_ms))
+                    format!("for {}", format_age(age_ms))
                 }
                 Some(_) => continue,
                 // RootCoord 2.3 writes the state and its history together.
@@ -222,8 +240,9 @@ impl Catalog {
                 }
             };
             let text = format!(
-                "{} has been dropping {since}, and has {live} live segments",
-                self.described(*id)
+                "{} has been dropping {since}, and has {}",
+                self.described(*id),
+                counted(live, "live segment")
             );
             findings.add(Check::StuckDrop, &text);
         }

@@ -121,6 +121,19 @@ impl Check {
     }
 }
 
+/// A number with its noun.
+pub fn counted(number: u64, noun: &str) -> String {
+    format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
+}
+
+/// A time of over an hour, rounded down.
+pub fn format_age(ms: u64) -> String {
+    match ms / 3_600_000 {
+        hours @ ..48 => format!("{hours} h"),
+        hours => format!("{} days", hours / 24),
+    }
+}
+
 /// A segment that looks damaged at the revision that was read.
 pub(super) struct Suspect {
     pub check: Check,

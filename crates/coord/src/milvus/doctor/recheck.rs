@@ -84,7 +84,7 @@ async fn first_problem(
         match (problems.next(), problems.count(), states.keys().next()) {
             (Some(problem), 0, _) => Some(problem),
             (Some(problem), more, _) => {
-                Some(format!("{problem}, and {more} more files are damaged"))
+                Some(format!("{problem}, with {more} more of its files damaged"))
             }
             (None, _, Some(path)) if bytes < bytes_min => {
                 let directory = path.rsplit_once('/').map_or("", |(directory, _)| directory);

@@ -11,7 +11,7 @@ use quorate_meta::byte_text::escape;
 use quorate_meta::state::key::prefix_end;
 use quorate_rpc::proto::quorate::doctor::{MilvusReport, TableSize};
 
-use super::findings::Findings;
+use super::findings::{Findings, counted};
 use crate::milvus::messages::CREATING;
 use crate::milvus::release::{
     LATER_TABLES, OtherRelease, SUPPORTED, release_of_segment, release_of_table,
@@ -196,8 +196,8 @@ impl Survey {
         }
         if self.with_unknown_fields > 0 {
             findings.not_checked(format!(
-                "unknown fields in {} segment keys",
-                self.with_unknown_fields
+                "unknown fields in {}",
+                counted(self.with_unknown_fields, "segment key")
             ));
         }
         if !self.unknown_tables().is_empty() {

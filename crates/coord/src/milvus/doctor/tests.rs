@@ -259,7 +259,7 @@ async fn each_kind_of_damage_is_found_and_nothing_else() {
         ("no-files", "none of 4", |it| {
             it.files = tempfile::tempdir().unwrap()
         }),
-        ("unknown-files", "1 files", |it| {
+        ("unknown-files", "1 file,", |it| {
             it.write_old("insert_log/10/11/99/100/1")
         }),
         ("binlog-rows", "no binlogs", |it| {
@@ -322,7 +322,7 @@ async fn each_kind_of_damage_is_found_and_nothing_else() {
 
 #[tokio::test]
 async fn ordinary_work_is_no_finding() {
-    let cases: [Change; 8] = [
+    let cases: [Change; 9] = [
         |_| {},
         |it| it.begin_drop(HOUR_MS / 2),
         |it| it.put(COLLECTION, &collection(1)),
@@ -351,6 +351,14 @@ async fn ordinary_work_is_no_finding() {
             );
             it.put("datacoord-meta/channel-cp/dml_0_9v0", &position(1));
             it.put_index(9, true);
+        },
+        // The same after RootCoord has deleted the tombstone.
+        |it| {
+            let id = Ts::from_ms(NOW_MS - 50 * HOUR_MS).0;
+            it.put(
+                &format!("datacoord-meta/channel-cp/dml_0_{id}v0"),
+                &position(NOW_MS - 49 * HOUR_MS),
+            );
         },
         // The segment was dropped and its files were deleted during the check.
         |it| {
@@ -410,7 +418,7 @@ async fn what_a_later_release_wrote_is_neither_damaged_nor_unknown() {
     );
     for text in [
         "datacoord-meta/snapshot",
-        "files of 1 segments",
+        "files of 1 segment ",
         "unknown fields in 1",
     ] {
         assert!(

@@ -1,10 +1,11 @@
 //! The doctor's report as text.
 
+use quorate_coord::milvus::doctor::counted;
+use quorate_meta::text::escape_control_chars;
 use quorate_rpc::proto::quorate::doctor::{CollectionStorage, Finding, MilvusReport};
 
 use super::{ClusterReport, Report};
 use crate::answer::{TableColumn, bytes, format_table, or_dash};
-use quorate_meta::text::escape_control_chars;
 
 /// Rows of each table, and examples of each finding. JSON has more.
 const ROWS_MAX: usize = 10;
@@ -25,7 +26,7 @@ fn findings(found: &[Finding], not_checked: &[String]) -> String {
         lines.extend((more > 0).then(|| format!("  - and {more} more")));
         lines.extend([format!("  What to do: {}.", it.advice), String::new()]);
     }
-    lines.extend(found.is_empty().then(|| "no problems found".to_owned()));
+    lines.extend(found.is_empty().then(|| "no findings".to_owned()));
     lines.extend(
         not_checked
             .iter()
@@ -77,10 +78,9 @@ fn storage(collections: &[CollectionStorage]) -> Option<String> {
 
 fn cluster(report: &ClusterReport) -> Vec<String> {
     let found = findings(&report.findings, &report.not_checked);
-    ["== Cluster".to_owned()]
+    [format!("== Cluster\n{found}")]
         .into_iter()
         .chain(storage(&report.storage))
-        .chain([found])
         .collect()
 }
 
@@ -95,8 +95,9 @@ fn milvus(report: &MilvusReport) -> Vec<String> {
         ..
     } = report;
     let mut heading = format!(
-        "== Milvus at {} (release {release})\nrevision {revision}: {collections} collections",
-        escape_control_chars(&report.root_path)
+        "== Milvus at {} (release {release})\nrevision {revision}: {}",
+        escape_control_chars(&report.root_path),
+        counted(*collections, "collection")
     );
     if !report.has_quorate_datacoord {
         heading += &format!(
@@ -112,13 +113,11 @@ fn milvus(report: &MilvusReport) -> Vec<String> {
         .tables
         .iter()
         .map(|it| vec![it.table.clone(), it.keys.to_string(), bytes(it.bytes)]);
-    let parts = [heading]
+    let found = findings(&report.findings, &report.not_checked);
+    let parts = [format!("{heading}\n{found}")]
         .into_iter()
-        .chain(table(&columns, rows))
-        .chain(storage(&report.storage));
-    parts
-        .chain([findings(&report.findings, &report.not_checked)])
-        .collect()
+        .chain(table(&columns, rows));
+    parts.chain(storage(&report.storage)).collect()
 }
 
 pub(super) fn of(report: &Report) -> String {
@@ -130,10 +129,9 @@ pub(super) fn of(report: &Report) -> String {
             .iter()
             .map(|text| format!("not checked: {}", escape_control_chars(text))),
     );
-    parts.extend(match report.findings().count() {
-        0 => None,
-        1 => Some("1 problem needs attention".to_owned()),
-        problems => Some(format!("{problems} problems need attention")),
+    parts.push(match report.findings().count() {
+        0 => "no problems found in what was checked".to_owned(),
+        problems => format!("{} found", counted(problems as u64, "problem")),
     });
     parts.join("\n\n")
 }

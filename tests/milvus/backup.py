@@ -9,9 +9,10 @@ from pymilvus import BulkInsertState, Collection, CollectionSchema, DataType, ut
 
 import datacoord
 from client import ask, must
+from polling import until
 from reference import compact, count, create_index, field, flush, indexed, stored_segments
 from rows import vectors
-from steps import PATIENCE, until
+from steps import PATIENCE
 from takeover import FLUSHED, SESSION
 
 ROWS, DELETED, DIMENSIONS = 60000, 500, 128

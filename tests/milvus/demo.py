@@ -14,6 +14,7 @@ import time
 import sample
 from keys import BATCH
 from objects import Directory
+from polling import until
 from server import STANDALONE, Milvus
 from setups import FOLLOW
 from stores import CLIENT, Quorate
@@ -99,11 +100,11 @@ Press Ctrl-C to stop everything and delete the data.""",
 
 
 def wait_for_inserts(writers, when):
-    wanted, deadline = len(writers.inserts) + INSERTS, time.monotonic() + PATIENCE
-    while len(writers.inserts) < wanted:
-        if time.monotonic() > deadline:
-            fail(f"Milvus acknowledged fewer than {INSERTS} inserts in {PATIENCE} s {when}")
-        time.sleep(0.05)
+    wanted = len(writers.inserts) + INSERTS
+    try:
+        until(lambda: len(writers.inserts) >= wanted, "inserts", PATIENCE, 0.05)
+    except TimeoutError:
+        fail(f"Milvus acknowledged fewer than {INSERTS} inserts in {PATIENCE} s {when}")
 
 
 def kill_leader(store, milvus):

@@ -4,7 +4,6 @@ usage: kafka.py FILE    writes its address into the file, and runs until it is k
 """
 import os
 import sys
-import time
 
 from confluent_kafka import Producer
 
@@ -22,12 +21,7 @@ class Kafka:
 
     def __enter__(self):
         self.process.start()
-        deadline = time.monotonic() + PATIENCE
-        while not os.path.exists(self.file):
-            if self.process.has_ended() or time.monotonic() > deadline:
-                self.process.kill()
-                raise RuntimeError(f"the mock Kafka does not start; its log is {self.process.log}")
-            time.sleep(0.1)
+        self.process.until_ready("the mock Kafka", lambda: os.path.exists(self.file), PATIENCE)
         return self
 
     def __exit__(self, *_):

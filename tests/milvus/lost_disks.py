@@ -3,8 +3,8 @@ import os
 import time
 
 from objects import ACCESS_KEY, BUCKET, SECRET_KEY
+from polling import until
 from restore import PROMISE, enable_backup, kill_leader, restore
-from steps import until
 from trial import judge
 from writers import Writers
 

@@ -1,10 +1,12 @@
 """Where Milvus keeps its files: a directory, or a bucket on MinIO. Paths are those that Milvus uses."""
+import io
 import os
 import shutil
-import time
+from contextlib import suppress
 
 from minio import Minio
 from minio.commonconfig import CopySource
+from minio.error import S3Error
 
 from processes import Process
 from stores import listens, own_hosts
@@ -18,7 +20,7 @@ BUCKET, ACCESS_KEY, SECRET_KEY = "milvus", "milvus-test", "milvus-test-secret"
 class Directory:
     def __init__(self, folder):
         # Files to import are written below this directory, and then published.
-        self.root = self.staging = os.path.join(folder, "objects")
+        self.url = self.root = self.staging = os.path.join(folder, "objects")
         os.makedirs(self.root)
 
     def __enter__(self):
@@ -44,9 +46,36 @@ class Directory:
         os.makedirs(os.path.dirname(target), exist_ok=True)
         shutil.copy(source, target)
 
+    def variables(self):
+        """The environment that a `quorate` command needs to read `url`."""
+        return {}
+
+    def read(self, path):
+        """None if there is no such file."""
+        try:
+            with open(path, "rb") as file:
+                return file.read()
+        except FileNotFoundError:
+            return None
+
+    def write(self, path, content):
+        """None deletes the file, if it exists."""
+        if content is None:
+            with suppress(FileNotFoundError):
+                os.remove(path)
+            return
+        os.makedirs(os.path.dirname(path), exist_ok=True)
+        with open(path, "wb") as file:
+            file.write(content)
+
+    def listing(self):
+        """The size and modification time of each file, by path."""
+        return {path: (os.path.getsize(path), os.path.getmtime(path)) for path in self.list(self.root)}
+
 
 class Bucket:
     root = "files"
+    url = f"s3://{BUCKET}/{root}"
 
     def __init__(self, folder, program):
         (self.host,) = own_hosts(1)
@@ -67,12 +96,7 @@ class Bucket:
 
     def __enter__(self):
         self.process.start()
-        deadline = time.monotonic() + PATIENCE
-        while not listens(self.host, PORT):
-            if self.process.has_ended() or time.monotonic() > deadline:
-                self.process.kill()
-                raise RuntimeError(f"MinIO does not start; its log is {self.process.log}")
-            time.sleep(0.1)
+        self.process.until_ready("MinIO", lambda: listens(self.host, PORT), PATIENCE)
         self.client.make_bucket(BUCKET)
         return self
 
@@ -93,7 +117,7 @@ class Bucket:
 
     def replica_settings(self):
         return {
-            "quorate.objectStore.url": f"s3://{BUCKET}/{self.root}",
+            "quorate.objectStore.url": self.url,
             "quorate.objectStore.endpoint": f"http://{self.host}:{PORT}",
             "quorate.objectStore.allowHttp": True,
             "quorate.objectStore.accessKey": ACCESS_KEY,
@@ -112,3 +136,33 @@ class Bucket:
 
     def copy(self, source, target):
         self.client.copy_object(BUCKET, target, CopySource(BUCKET, source))
+
+    def variables(self):
+        """The environment that a `quorate` command needs to read `url`."""
+        return {
+            "QUORATE_S3_ENDPOINT": f"http://{self.host}:{PORT}",
+            "QUORATE_S3_ALLOW_HTTP": "true",
+            "QUORATE_S3_ACCESS_KEY": ACCESS_KEY,
+            "QUORATE_S3_SECRET_KEY": SECRET_KEY,
+        }
+
+    def read(self, path):
+        """None if there is no such file."""
+        try:
+            return self.client.get_object(BUCKET, path).data
+        except S3Error as error:
+            if error.code != "NoSuchKey":
+                raise
+            return None
+
+    def write(self, path, content):
+        """None deletes the file, if it exists."""
+        if content is None:
+            self.client.remove_object(BUCKET, path)
+        else:
+            self.client.put_object(BUCKET, path, io.BytesIO(content), len(content))
+
+    def listing(self):
+        """The size and modification time of each file, by path."""
+        found = self.client.list_objects(BUCKET, f"{self.root}/", recursive=True)
+        return {each.object_name: (each.size, each.last_modified) for each in found}

@@ -11,7 +11,7 @@ from server import CLUSTER, CLUSTER_AND_DATACOORD, CLUSTER_AND_DATACOORDS, STAND
 from stores import Etcd, Quorate, own_hosts
 
 # `roles` are those of Milvus's processes; `is_datacoord` says whether the store is also its DataCoord.
-Setup = namedtuple("Setup", "told store roles is_datacoord settings members", defaults=[3])
+Setup = namedtuple("Setup", "told store roles is_datacoord settings members replica_settings", defaults=[3, {}])
 
 # What docs/milvus.md tells operators to set when Quorate is the DataCoord.
 FOLLOW = {
@@ -28,6 +28,13 @@ SHORT_SESSIONS = {"common.session.ttl": 15}
 
 # Without them Milvus's own DataCoord builds one index a second, and compacts two segments in ten.
 MANY_SEGMENTS = {"indexNode.scheduler.buildParallel": 32, "dataCoord.compaction.check.interval": 1}
+
+# Dropped segments are deleted within seconds. Only the test starts compactions, so it knows which segments exist.
+QUICK_GC = {
+    "dataCoord.gc.interval": 2,
+    "dataCoord.gc.dropTolerance": 3,
+    "dataCoord.compaction.enableAutoCompaction": False,
+}
 
 STALLED = {
     f"stalled-{store.name}-{members}": Setup(
@@ -65,6 +72,16 @@ SETUPS = {
         {**FOLLOW, **SHORT_SESSIONS},
     ),
     "lost-disks-store": Setup("Milvus on Quorate, which loses every disk", Quorate, STANDALONE, False, SHORT_SESSIONS),
+    "doctor": Setup("Milvus on Quorate, with the doctor", Quorate, STANDALONE, False, {**MANY_SEGMENTS, **QUICK_GC}),
+    "doctor-etcd": Setup("Milvus on etcd, with the doctor", Etcd, STANDALONE, False, {**MANY_SEGMENTS, **QUICK_GC}),
+    "doctor-datacoord": Setup(
+        "Milvus with Quorate as its DataCoord, with the doctor",
+        Quorate,
+        STANDALONE,
+        True,
+        FOLLOW,
+        replica_settings={**QUICK_GC, "quorate.gc.condemnGrace": 1},
+    ),
     "etcd": Setup("Milvus on etcd", Etcd, STANDALONE, False, {}),
     "datacoords": Setup(
         "a cluster of Milvus with its own two DataCoords",
@@ -91,7 +108,7 @@ def run(name, options, folder, use):
         home = os.path.join(place, "milvus")
         milvus = Milvus(options.programs, home, store.endpoints, objects, setup.roles, settings)
         if setup.is_datacoord:
-            store.coordinate(objects.replica_settings())
+            store.coordinate({**objects.replica_settings(), **setup.replica_settings})
         running.enter_context(store)
         running.enter_context(milvus)
         return use(store, milvus)

@@ -2,7 +2,6 @@
 import hashlib
 import json
 import re
-import time
 
 import numpy as np
 
@@ -10,18 +9,6 @@ import numpy as np
 PATIENCE = 120
 # Longer answers are recorded only by their digest.
 SHOWN = 400
-
-
-def until(ready, every=0.3):
-    """Waits for the first answer that is not empty."""
-    deadline = time.monotonic() + PATIENCE
-    while True:
-        answer = ready()
-        if answer:
-            return answer
-        if time.monotonic() > deadline:
-            raise TimeoutError("not reached in time")
-        time.sleep(every)
 
 
 def plain(value):

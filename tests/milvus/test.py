@@ -12,6 +12,7 @@ import os
 import sys
 
 from backup import back_up_and_restore
+from doctor import examine_datacoord, examine_milvus
 from faults import OF_DATA_NODE, OF_DATACOORD, of_leader
 from handoff import delete_before_handoff
 from lost_disks import lose_disks
@@ -36,6 +37,7 @@ PARTS = ["store", "standalone", "secured", "cluster", *TAKEOVERS, "backup", "han
 PARTS += [name + S3 for name in ("standalone", "cluster", "takeover", "backup")]
 LOST_DISKS = ["lost-disks", "lost-disks-store"]
 PARTS += [name + S3 for name in LOST_DISKS]
+PARTS += ["doctor", "doctor-etcd" + S3, "doctor-datacoord"]
 PARTS += ["stalled-disks", "store-faults", "standalone-faults", "cluster-faults"]
 # Steps that run only when they are asked for. They show that the recorded answers are right.
 MORE_PARTS = ["etcd", "etcd" + S3, "datacoords"]
@@ -160,6 +162,8 @@ def run_parts(options, folder):
     # Milvus's own DataCoord brings deleted rows back when it is killed during compactions, also without any restore.
     uses.update({"lost-disks": lose_disks, "lost-disks-store": lambda *both: lose_disks(*both, deletes=False)})
     uses["secured"] = lambda *both: use_secured(*both, options.minutes)
+    uses.update(dict.fromkeys(["doctor", "doctor-etcd"], lambda *both: examine_milvus(options.quorate, *both)))
+    uses["doctor-datacoord"] = lambda *both: examine_datacoord(options.quorate, *both)
     for name in PARTS + MORE_PARTS:
         setup = name.removesuffix(S3)
         if name in options.only and setup in SETUPS:

@@ -2,6 +2,8 @@
 import signal
 import subprocess
 
+from polling import until
+
 # Seconds in which a process must end after SIGTERM.
 PATIENCE = 30
 
@@ -20,6 +22,16 @@ class Process:
             self.running = subprocess.Popen(
                 command, stdin=subprocess.DEVNULL, stdout=log, stderr=subprocess.STDOUT, **self.options
             )
+
+    def until_ready(self, name, is_ready, seconds):
+        """Kills the process and fails if it does not become ready."""
+        try:
+            until(lambda: self.has_ended() or is_ready(), f"{name} to start; its log is {self.log}", seconds, 0.1)
+            if self.has_ended():
+                raise RuntimeError(f"{name} exited at its start; its log is {self.log}")
+        except BaseException:
+            self.kill()
+            raise
 
     def has_ended(self):
         """Whether it ended by itself."""

@@ -6,9 +6,9 @@ import random
 import socket
 import ssl
 import subprocess
-import time
 import urllib.request
 
+from polling import until
 from processes import Process
 
 # Seconds in which a store must start to serve.
@@ -87,18 +87,16 @@ class Store:
 
     def leader(self):
         """Waits for a member that says that it leads: the one of the latest term."""
-        deadline = time.monotonic() + PATIENCE
-        while True:
+
+        def latest():
             leaders = {}
             for host, member in zip(self.hosts, self.members):
                 told = self.ask(host, "maintenance/status")
                 if told and told.get("leader") == told["header"]["member_id"]:
                     leaders[int(told["header"]["raft_term"])] = member
-            if leaders:
-                return leaders[max(leaders)]
-            if time.monotonic() > deadline:
-                raise TimeoutError(f"no member of {self.name} leads after {PATIENCE} s")
-            time.sleep(0.1)
+            return leaders and leaders[max(leaders)]
+
+        return until(latest, f"a leader of {self.name}", PATIENCE, 0.1)
 
     def read(self, key):
         """The JSON at a key; none if there is no such key."""
@@ -118,11 +116,7 @@ class Store:
 
     def until(self, what, is_true):
         """Waits until something is true of every member."""
-        deadline = time.monotonic() + PATIENCE
-        while not all(map(is_true, self.hosts)):
-            if time.monotonic() > deadline:
-                raise TimeoutError(f"not every member of {self.name} {what} after {PATIENCE} s")
-            time.sleep(0.1)
+        until(lambda: all(map(is_true, self.hosts)), f'"every member of {self.name} {what}"', PATIENCE, 0.1)
 
 
 def listens(host, port):
@@ -179,10 +173,12 @@ class Quorate(Store):
             member.start()
             self.until("is ready", is_ready)
 
+    def client_endpoints(self):
+        return ",".join(f"{host}:{CLIENT}" for host in self.hosts)
+
     def run(self, *command):
         """What a command of Quorate's answers. It must succeed."""
-        endpoints = ",".join(f"{host}:{CLIENT}" for host in self.hosts)
-        options = [f"--endpoints={endpoints}", "-o=json"]
+        options = [f"--endpoints={self.client_endpoints()}", "-o=json"]
         if self.certificates:
             options += self.certificates.options("tls", self.client)
         told = subprocess.run([self.binary, *command, *options], stdout=subprocess.PIPE)

@@ -149,7 +149,9 @@ const missingReplicas = ({ missing_replicas: ids }) =>
 
 function busiestWriters(activity) {
   const period = Math.max(1, Number(activity.window_seconds));
-  const sum = activity.clients.reduce((writes, it) => writes + Number(it.writes), 0);
+  // Only operators get totals by client.
+  const hasClients = activity.clients.length > 0;
+  const sum = (hasClients ? activity.clients : activity.writers).reduce((writes, it) => writes + Number(it.writes), 0);
   const figures = it => [count(it.writes / period), size(it.bytes / period), shareCell(it.writes, sum)];
   const columns = ['#writes/s', '#bytes/s', '#share'];
   const byClient = page =>
@@ -171,7 +173,7 @@ function busiestWriters(activity) {
     );
   return [
     missingReplicas(activity),
-    paged(activity.clients, 'clients-from', byClient, KEY_ROWS / 2),
+    (hasClients || sum === 0) && paged(activity.clients, 'clients-from', byClient, KEY_ROWS / 2),
     activity.writers.length > 0 && paged(activity.writers, 'writers-from', byPrefix, KEY_ROWS / 2),
     remark(
       `Averages over the last ${seconds(period)}, sampled above 500 writes/s.`,

@@ -5,7 +5,8 @@
 #    host name resolves to this machine may read nothing. The same requests by curl must succeed.
 # 2. The console, by every page and action while the leader is killed, with roles off and on. With PICTURES=1
 #    pictures of it go to docs/console.
-# 3. The console with keys only, a reverse proxy, a dead data node, 1,000 collections, no quorum and no replica.
+# 3. The console with keys only, hostile keys, corrupt Milvus metadata, a reverse proxy, a dead data node,
+#    1,000 collections, no quorum, a failing backup and no replica.
 #
 # Leaves nothing else behind.
 set -euo pipefail
@@ -98,6 +99,7 @@ fill() {
         quorate ingest tests/data/sample.parquet --collection "$collection" --create >/dev/null
         quorate flush --collection "$collection" --wait >/dev/null
     done
+    quorate index create --collection docs --field embedding --name by_vector --type HNSW --wait >/dev/null
 }
 
 fill
@@ -118,7 +120,8 @@ for port in "$first" $((first + 10)) $((first + 20)); do
     cat >"$ROOT/roles-$port.yaml" <<YAML
 quorate:
   dataDir: $ROOT/roles-$port
-  listen: { client: "127.0.0.1:$port", peer: "127.0.0.1:$((port + 1))", health: "127.0.0.1:$((port + 2))" }
+  listen: { client: "127.0.0.1:$port", peer: "127.0.0.1:$((port + 1))", health: "127.0.0.1:$((port + 2))",
+    etcd: "127.0.0.1:$((port + 3))" }
   peer: { insecure: true }
   objectStore: { url: $ROOT/objects }
   access: { enabled: true, operatorToken: $ROOT/operator.token }
@@ -136,6 +139,10 @@ token() { "$QUORATE" tokens create --role "$1" --name "$1" "${@:2}" 2>>"$ROOT/co
 start data-node "$QUORATE" datanode --token-file "$ROOT/node.token" --listen "127.0.0.1:$((first + 100))" \
     --object-store "$ROOT/objects"
 fill
+for key in app/own foreign/key; do
+    curl -sSf -H "authorization: $(cat "$ROOT/operator.token")" "http://127.0.0.1:$((first + 3))/v3/kv/put" \
+        -d "{\"key\": \"$(printf %s "$key" | base64)\", \"value\": \"$(printf 'value of %s' "$key" | base64)\"}" >>"$ROOT/commands.log"
+done
 console roles --replicas "$replicas" --axe "$KEPT/$AXE.js" --reader "$(token reader)" \
     --operator "$(cat "$ROOT/operator.token")" --prefixed "$(token writer --prefix app/)"
 
@@ -153,4 +160,4 @@ for name in "${!PIDS[@]}"; do
     unset "PIDS[$name]"
 done
 read -r _ first < <(free_ports)
-python3 scripts/browser/scenarios.py "$QUORATE" "$ROOT" "$first"
+python3 scripts/browser/scenarios.py "$QUORATE" "$ROOT" "$first" "$KEPT/$AXE.js"

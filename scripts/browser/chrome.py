@@ -125,7 +125,7 @@ class Page:
         elif method == "Log.entryAdded" and params["entry"]["source"] in ("security", "javascript"):
             self.errors.append(params["entry"]["text"])
 
-    def command(self, method, **params):
+    def command(self, method: str, **params: Any) -> Any:
         return self._browser.call(method, self._session, **params)
 
     def close(self) -> None:
@@ -135,7 +135,7 @@ class Page:
     def go(self, address: str) -> None:
         self.command("Page.navigate", url=address)
 
-    def look_as(self, width, height, dark):
+    def look_as(self, width: int, height: int, dark: bool) -> None:
         self.command("Emulation.setDeviceMetricsOverride", width=width, height=height, deviceScaleFactor=1,
                      mobile=width < 600)
         scheme = "dark" if dark else "light"
@@ -193,7 +193,7 @@ class Page:
         """Types where the focus is."""
         self.command("Input.insertText", text=text)
 
-    def press(self, key, code=0, text=""):
+    def press(self, key: str, code: int = 0, text: str = "") -> None:
         """Presses a key such as Tab, Enter or Escape."""
         for kind in ("keyDown", "keyUp"):
             self.command("Input.dispatchKeyEvent", type=kind, key=key, code=key, windowsVirtualKeyCode=code,

@@ -1,9 +1,10 @@
 """Uses the console as a person does, in a real browser: every page and every action, while the leader is killed.
 
 console.py open --replicas HOST:PORT=PID,… --folder FOLDER --axe FILE [--pictures FOLDER]
-    at a cluster without roles, which has the collections docs and films and a data node
+    at a cluster without roles, which has the collections docs, with the index by_vector, and films, and a data node
 console.py roles --replicas HOST:PORT=PID,… --folder FOLDER --axe FILE --reader TOKEN --operator TOKEN --prefixed TOKEN
-    at such a cluster that asks for tokens, one of which has a name with HTML in it
+    at such a cluster that asks for tokens, one of which has a name with HTML in it; it has the keys app/own and
+    foreign/key
 console.py link --link ADDRESS --folder FOLDER
     through `quorate console`, as an operator of that cluster, where the token `expiring` has less than an hour left
 """
@@ -13,6 +14,7 @@ import json
 import os
 import signal
 import urllib.request
+from collections.abc import Iterable
 
 from chrome import Browser, Failed, Page
 
@@ -22,6 +24,7 @@ PLACES = {
     "#/data": ("Recently dropped", "data"),
     "#/data/docs": ("dim=384", "collection"),
     "#/work": ("Data nodes", "work"),
+    "#/doctor": ("Milvus checked at", None),
     "#/events": ("Description", "events"),
 }
 # Width, height, and whether it is dark.
@@ -46,7 +49,7 @@ def has_no_errors(page: Page) -> None:
     expect(not page.errors, f"the page has errors: {page.errors}")
 
 
-def leader_of(replicas, token):
+def leader_of(replicas: Iterable[str], token: str | None) -> str:
     headers = {"authorization": f"Bearer {token}"} if token else {}
     for address in replicas:
         request = urllib.request.Request(f"http://{address}/api/v1/status", headers=headers)
@@ -56,7 +59,7 @@ def leader_of(replicas, token):
     raise Failed("no replica leads")
 
 
-def check_access(page, axe, where):
+def check_access(page: Page, axe: str, where: str) -> None:
     """Fails on what keeps people out who use a keyboard, a screen reader or high contrast."""
     page.evaluate(axe)
     found = page.evaluate("axe.run().then(({ violations }) => violations.map(({ id, impact, nodes }) => "
@@ -106,7 +109,7 @@ def walk(browser, base, args, pictures=None):
             expect(page.evaluate(fits), f"{place} is wider than {width} pixels")
             check_access(page, axe, f"{place} at {width} pixels")
             has_no_errors(page)
-            if pictures:
+            if pictures and name:
                 page.until("the cluster is healthy", "document.getElementById('live').innerText === 'Healthy'"
                                                      " && !document.querySelector('.connection')")
                 page.picture(f"{pictures}/{name}-{look}.png")
@@ -125,6 +128,9 @@ def act(browser, base):
     page.until_text("compact")
     dropped = "document.querySelectorAll('[aria-label=Dropped] tbody tr').length"
     before = page.evaluate(dropped)
+    page.click("films")
+    page.until_text("No indexes.")
+    page.click("Data", "nav")
     page.click("docs")
     page.until_text("Schema")
     do(page, "Drop …", "Drop", typed="docs")
@@ -137,6 +143,8 @@ def act(browser, base):
 
     page.click("docs")
     page.until_text("Partitions")
+    page.until("the index is listed",
+               "/by_vector.*HNSW.*metric_type=L2/s.test(document.querySelector('[aria-label=Indexes]')?.innerText)")
     page.evaluate("document.querySelector('main td a').click()")
     page.until_text("Lineage")
     page.until_text("Pending work")
@@ -216,6 +224,28 @@ def sign_in(browser, address, token):
     return page
 
 
+def use_own_keys(page, base):
+    """A role that is bound to app/ lands on the Keys page, and sees nothing else."""
+    page.until_text("limited to keys under app/")
+    page.until_text("Counted at")
+    page.until("everything has loaded", "!/Loading …|Not available|Permission denied/.test(document.body.innerText)")
+    pages = page.evaluate("document.querySelector('nav').innerText")
+    expect(pages == "Keys", f"the navigation has {pages}")
+    shown = page.evaluate("document.querySelector('main').innerText")
+    for text in ("foreign", "Unknown", "127.0.0.1", "History kept"):
+        expect(text not in shown, f"a role that is bound to a prefix sees {text!r}:\n{shown}")
+    page.click("app/", "[aria-label=Keys]")
+    page.click("own", "[aria-label=Keys]")
+    page.click("Show value")
+    page.until_text("value of app/own")
+    for place in ("keys?prefix=foreign/", "key?key=foreign/key"):
+        page.go(f"{base}#/{place}")
+        page.until_text("Permission denied")
+    page.go(base + "#/doctor")
+    page.until_text("Largest prefixes")
+    has_no_errors(page)
+
+
 def use_roles(browser, base, args):
     page = browser.open(base + "#/data")
     page.until_text("Sign in")
@@ -240,7 +270,7 @@ def use_roles(browser, base, args):
     page.close()
 
     page = sign_in(browser, base, args.prefixed)
-    page.until_text("limited to keys under app/")
+    use_own_keys(page, base)
     page.click("Sign out", "header")
     page.until_text("This cluster requires a token")
     page.close()

@@ -1,24 +1,25 @@
-"""Tests what the console shows in unusual states of a cluster: scenarios.py QUORATE DIRECTORY BASE_PORT.
+"""Tests what the console shows in unusual states of a cluster: scenarios.py QUORATE DIRECTORY BASE_PORT AXE [NAME]...
 
-The scenarios run in order on one cluster, which this script starts and stops.
+The scenarios run in order on one cluster, which this script starts and stops. AXE is the script that checks
+accessibility. With names, only those scenarios run.
 """
 
-import base64
 import json
-import os
+import pathlib
 import signal
 import subprocess
 import sys
 import time
-import urllib.request
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 
 from chrome import WITHIN, Browser, Page
-from console import do, expect, has_no_errors
+from cluster import REPLICAS, Cluster, expect_absent, until_pages, until_tile, until_verdict
+from console import do, expect, has_no_errors, leader_of
+from doctor import doctor_findings, doctor_without_responses
+from keys import hostile_keys, key_activity, key_browser, value_on_request
 from proxy import Proxy
 
-REPLICAS = (1, 2, 3)
 COLLECTIONS = 1000
 # The verdict must expire this soon after the last response.
 UNKNOWN_WITHIN_MS = 10_000
@@ -36,72 +37,6 @@ MEASURE_EXPIRY = """
 """
 
 
-class Cluster:
-    """Three replicas and any number of data nodes on loopback ports."""
-
-    def __init__(self, program: str, directory: str, base_port: int) -> None:
-        self.program, self.directory, self.base_port = program, directory, base_port
-        self.processes: dict[str, subprocess.Popen[bytes]] = {}
-        self.environment = {name: value for name, value in os.environ.items() if not name.startswith("QUORATE_")}
-        self.endpoints = ",".join(self.address(replica) for replica in REPLICAS)
-        self.url = f"http://{self.address(1)}/"
-
-    def address(self, replica: int, offset: int = 0) -> str:
-        return f"127.0.0.1:{self.base_port + 10 * (replica - 1) + offset}"
-
-    def start(self, name: str, *arguments: str) -> None:
-        with open(f"{self.directory}/scenario-{name}.log", "ab") as log:
-            self.processes[name] = subprocess.Popen(
-                [self.program, *arguments], stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=self.environment)
-
-    def start_replica(self, replica: int) -> None:
-        ports = enumerate(("client", "peer", "health", "etcd"))
-        settings = [f"--set=quorate.listen.{name}={self.address(replica, offset)}" for offset, name in ports]
-        self.start(f"replica-{replica}", "server", f"--data-dir={self.directory}/scenario-{replica}", *settings,
-                   "--set=quorate.peer.insecure=true", f"--set=quorate.objectStore.url={self.directory}/scenario-objects")
-
-    def start_data_node(self, node: int) -> None:
-        self.start(f"node-{node}", "datanode", f"--endpoints={self.endpoints}", f"--listen={self.address(1, 99 + node)}",
-                   f"--object-store={self.directory}/scenario-objects")
-
-    def form(self) -> None:
-        for replica in REPLICAS:
-            self.start_replica(replica)
-        members = ",".join(f"{self.address(replica, 1)}={self.address(replica)}" for replica in REPLICAS)
-        command = [self.program, f"--endpoints={self.endpoints}", "init", f"--members={members}"]
-        deadline = time.monotonic() + WITHIN
-        while (result := subprocess.run(command, capture_output=True, env=self.environment, check=False)).returncode:
-            expect(time.monotonic() < deadline, f"quorate init fails: {result.stderr.decode()}")
-            time.sleep(0.1)
-
-    def signal_all(self, number: int) -> None:
-        for process in self.processes.values():
-            process.send_signal(number)
-
-    def kill(self, *names: str) -> None:
-        for name in names:
-            process = self.processes.pop(name)
-            process.kill()
-            process.wait()
-
-
-def until_verdict(page: Page, text: str) -> None:
-    page.until(f"the verdict is {text!r}",
-               f"document.querySelector('.verdict h2')?.textContent.startsWith({json.dumps(text)})")
-
-
-def until_tile(page: Page, label: str, value: str) -> None:
-    page.until(f"the tile {label} shows {value}",
-               f"[...document.querySelectorAll('dt')].some(term => term.textContent === {json.dumps(label)}"
-               f" && term.nextSibling.textContent === {json.dumps(value)})")
-
-
-def expect_absent(page: Page, *texts: str) -> None:
-    shown = page.text()
-    for text in texts:
-        expect(text not in shown, f"the page shows {text!r}:\n{shown}")
-
-
 def expect_unknown(page: Page) -> None:
     until_verdict(page, "Unknown since")
     cells = page.evaluate("[...document.querySelectorAll('[data-head=\"safe to stop\"]')].map(cell => cell.innerText)")
@@ -110,14 +45,18 @@ def expect_unknown(page: Page) -> None:
 
 
 def keys_only(page: Page, cluster: Cluster) -> None:
-    """a cluster with only keys shows nothing about collections or data nodes"""
+    """a cluster with only keys shows their totals, and nothing about collections or data nodes"""
     until_verdict(page, "Healthy")
+    page.go(f"{cluster.url}#/keys")
+    page.until_text("Not in use")
+    until_pages(page, "Health", "Doctor", "Events")
+    page.click("Health", "nav")
     for number in range(10):
-        pair = {"key": base64.b64encode(f"app/{number}".encode()).decode(), "value": "eA=="}
-        urllib.request.urlopen(f"http://{cluster.address(1, 3)}/v3/kv/put", json.dumps(pair).encode(), WITHIN).close()
+        cluster.put(f"app/{number}".encode())
+    until_tile(page, "Keys", "10")
+    until_tile(page, "Size of keys", "60 B")
     page.until("the charts are drawn", "document.querySelector('.grid figure') !== null")
-    pages = page.evaluate("[...document.querySelectorAll('nav a')].map(link => link.textContent)")
-    expect(pages == ["Health", "Events"], f"the navigation has {pages}")
+    until_pages(page, "Health", "Keys", "Doctor", "Events")
     expect_absent(page, "ollection", "Data nodes", "Rows")
     for place in ("data", "work"):
         page.go(f"{cluster.url}#/{place}")
@@ -245,6 +184,26 @@ def no_quorum(page: Page, cluster: Cluster) -> None:
     until_tile(page, "Replicas", "3 of 3")
 
 
+def failing_backup(page: Page, cluster: Cluster) -> None:
+    """a backup that fails is in the leader's verdict and on the Doctor page"""
+    until_tile(page, "Replicas", "3 of 3")
+    expect_absent(page, "Backup")
+    target = pathlib.Path(cluster.directory, "scenario-backup")
+    target.touch()
+    for replica in REPLICAS:
+        cluster.kill(f"replica-{replica}")
+        cluster.start_replica(replica, f"--set=quorate.snapshot.target={target}/below-a-file")
+    cluster.until_serving()
+    # Only the leader has the backup's status.
+    leader = leader_of([cluster.address(replica) for replica in REPLICAS], None)
+    page.go(f"http://{leader}/")
+    page.until("the verdict names the backup", f"location.host === '{leader}'"
+               " && /Backup: .*below-a-file/.test(document.querySelector('.verdict.warn')?.innerText)")
+    page.until_text("Backup lag")
+    page.click("Doctor", "nav")
+    page.until_text("alarm-backup-behind")
+
+
 def all_replicas_down(page: Page, cluster: Cluster) -> None:
     """without any replica, every page says that the state is unknown"""
     until_tile(page, "Replicas", "3 of 3")
@@ -258,18 +217,21 @@ def all_replicas_down(page: Page, cluster: Cluster) -> None:
 
 
 SCENARIOS: list[Callable[[Page, Cluster], None]] = [
-    keys_only, reverse_proxy, dead_data_node, many_collections, frozen_replicas, no_quorum, all_replicas_down,
+    keys_only, key_browser, hostile_keys, value_on_request, key_activity, doctor_without_responses, doctor_findings,
+    reverse_proxy, dead_data_node, many_collections, frozen_replicas, no_quorum, failing_backup, all_replicas_down,
 ]
 
 
 def main() -> None:
-    program, directory, base_port = sys.argv[1:]
+    program, directory, base_port, axe, *names = sys.argv[1:]
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
-    cluster = Cluster(program, directory, int(base_port))
+    cluster = Cluster(program, directory, int(base_port), pathlib.Path(axe).read_text(encoding="utf-8"))
     try:
         cluster.form()
         with Browser(directory) as browser:
             for scenario in SCENARIOS:
+                if names and scenario.__name__ not in names:
+                    continue
                 page = browser.open(cluster.url)
                 scenario(page, cluster)
                 has_no_errors(page)

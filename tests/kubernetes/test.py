@@ -13,6 +13,7 @@ import sys
 from contextlib import ExitStack
 
 from faults import FAULTS, measure
+from keyspace import inspect_keys
 from kubeadm import objections
 from kubeadm_local import run_local
 from lost_disks import lose_disks
@@ -22,7 +23,7 @@ from steps import session
 from stores import Etcd, Quorate
 from system import AtWork, System
 
-PARTS = ["steps", "kubeadm", "kubeadm-local", "move", "lost-disks", "faults"]
+PARTS = ["steps", "kubeadm", "kubeadm-local", "move", "lost-disks", "keys", "faults"]
 
 
 def compare_steps(quorate, etcd, options):
@@ -115,7 +116,10 @@ def run_parts(options, folder):
     if "lost-disks" in options.only:
         print("restoring the replicas under Kubernetes after the loss of every disk", flush=True)
         yield from lose_disks(options, folder)
-    if set(options.only) <= {"kubeadm-local", "move", "lost-disks"}:
+    if "keys" in options.only:
+        print("finding the largest resource type and the busiest writer", flush=True)
+        yield from inspect_keys(options, folder)
+    if set(options.only) <= {"kubeadm-local", "move", "lost-disks", "keys"}:
         return
     with ExitStack() as running:
         print("starting a Kubernetes on Quorate, and one on etcd", flush=True)
@@ -145,6 +149,7 @@ def main():
     parser.add_argument("--quorate", required=True)
     parser.add_argument("--etcd", required=True)
     parser.add_argument("--rounds", type=int, default=5, help="how often each fault is made in both")
+    parser.add_argument("--picture", help="file for a screenshot of the Keys page in the part keys; needs Chromium")
     only = f"parts to run, with commas between them: {','.join(PARTS)} (the default)"
     parser.add_argument("--only", type=lambda text: text.split(","), default=PARTS, help=only)
     options = parser.parse_args()

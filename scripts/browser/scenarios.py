@@ -185,7 +185,7 @@ def no_quorum(page: Page, cluster: Cluster) -> None:
 
 
 def failing_backup(page: Page, cluster: Cluster) -> None:
-    """a backup that fails is in the leader's verdict and on the Doctor page"""
+    """a backup that fails is in every replica's verdict and on the Doctor page"""
     until_tile(page, "Replicas", "3 of 3")
     expect_absent(page, "Backup")
     target = pathlib.Path(cluster.directory, "scenario-backup")
@@ -194,11 +194,12 @@ def failing_backup(page: Page, cluster: Cluster) -> None:
         cluster.kill(f"replica-{replica}")
         cluster.start_replica(replica, f"--set=quorate.snapshot.target={target}/below-a-file")
     cluster.until_serving()
-    # Only the leader has the backup's status.
     leader = leader_of([cluster.address(replica) for replica in REPLICAS], None)
-    page.go(f"http://{leader}/")
-    page.until("the verdict names the backup", f"location.host === '{leader}'"
-               " && /Backup: .*below-a-file/.test(document.querySelector('.verdict.warn')?.innerText)")
+    for address in sorted(map(cluster.address, REPLICAS), key=lambda it: it == leader):
+        page.go(f"http://{address}/")
+        page.until("the verdict names the backup", f"location.host === '{address}'"
+                   " && /backup.*below-a-file/i.test(document.querySelector('.verdict.warn')?.innerText)")
+    # Only the leader has the backup's status.
     page.until_text("Backup lag")
     page.click("Doctor", "nav")
     page.until_text("alarm-backup-behind")

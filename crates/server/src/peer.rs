@@ -370,13 +370,14 @@ impl Peer for PeerService {
         let row_hashes = state.machine().checks().hashes();
         let told = replica.health().to_response(&state.marks(), &row_hashes);
         let health = self.host.health();
+        let coordinator = replica.coordinator();
+        // The leader also reports the cluster's alarms, which the others do not know.
         let own = health.alarms.into_iter();
-        let own = own.filter(|(alarm, _)| !alarm.is_of_cluster());
+        let own = own.filter(|(alarm, _)| coordinator.is_leading() || !alarm.is_of_cluster());
         let alarms = own.map(|(alarm, text)| Alarm {
             name: alarm.name().to_owned(),
             text,
         });
-        let coordinator = replica.coordinator();
         let latest = self.host.history().latest();
         Ok(Response::new(HealthResponse {
             role: consensus.status().role.name().to_owned(),

@@ -1,5 +1,7 @@
 //! `quorate doctor` as an operator runs it. `tests/milvus` checks a real Milvus.
 
+use quorate_rpc::proto::quorate::admin::ListReplicasRequest;
+use quorate_rpc::proto::quorate::admin::admin_client::AdminClient;
 use quorate_tests::cluster::{Cluster, Options, curl, run, until};
 use serde_json::{Value, json};
 use tokio::io::AsyncWriteExt;
@@ -77,6 +79,19 @@ async fn a_setting_that_differs_is_named_with_its_replica() {
     let text = format!("false on replica {}", odd + 1);
     alarm_named(&cluster, "settings-differ", Some(&text)).await;
     assert_eq!(cluster.cli(&["status"]).await.status.code(), Some(4));
+    // The console's verdict on a follower is made of this list.
+    until("a follower lists the leader's alarm", async || {
+        let mut admin = AdminClient::new(cluster.plain(cluster.follower().await).await);
+        let listed = admin
+            .list_replicas(ListReplicasRequest::default())
+            .await
+            .ok()?;
+        let mut alarms = listed.get_ref().replicas.iter().flat_map(|it| &it.alarms);
+        alarms
+            .any(|alarm| alarm.starts_with("settings-differ"))
+            .then_some(())
+    })
+    .await;
     let (code, report) = doctor(&cluster, &[]).await;
     assert_eq!(
         (code, checks(&report["cluster"])),

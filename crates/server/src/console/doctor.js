@@ -32,6 +32,7 @@ function clusterDoubt({ examined, replicas }) {
 function milvusDoubt({ milvus, replicas }) {
   if (milvus.error) return why(milvus.error);
   if (isChecking(milvus)) return 'The check is running.';
+  if (milvus.value.error) return `The check failed: ${milvus.value.error}`;
   if (!isCurrent(replicas) || link.stale !== null) return 'The cluster is not responding with current data.';
   const age = Date.now() - Number(milvus.value.at_ms);
   return age > MILVUS_CHECK_MS_MAX ? `The result is ${span(age)} old. Check again.` : undefined;

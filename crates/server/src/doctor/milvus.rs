@@ -53,6 +53,7 @@ impl MilvusExamination {
 fn failed(problem: &str) -> ExamineMilvusResponse {
     ExamineMilvusResponse {
         not_checked: vec![format!("Milvus's metadata: {problem}")],
+        error: problem.to_owned(),
         ..ExamineMilvusResponse::default()
     }
 }

@@ -138,7 +138,8 @@ fn look(host: &Host, replica: &Replica, alarms: &mut RecentAlarms) -> Option<Vec
 /// Takes over what another replica has told of itself, and returns its release. What was known of a silent one stays.
 fn hear(replica: &Replica, id: MemberId, alarms: &mut RecentAlarms, now: Instant) -> String {
     if let Some(heard) = replica.health().heard(id) {
-        for alarm in &heard.told.alarms {
+        // A former leader's alarms include those of the cluster.
+        for alarm in heard.told.alarms.iter().filter(|_| !heard.told.leading) {
             alarms.see(id.0, &trail_text(&alarm.name), &alarm.text, now);
         }
         return trail_text(&heard.told.release);

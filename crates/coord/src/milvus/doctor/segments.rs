@@ -44,7 +44,7 @@ fn lost_owner(segment: &SegmentInfo, catalog: &Catalog) -> Option<String> {
     let (id, partition) = (segment.collection_id, segment.partition_id);
     let rows = segment.num_of_rows;
     let root = &catalog.root;
-    // Milvus 2.3 keeps the flushed segments of a dropped partition.
+    // Flushed segments may outlive their dropped partition.
     let has_partition_key = |collection: &StoredCollection| {
         partition == ALL_PARTITIONS
             || root.deleted.contains(&partition)

@@ -34,7 +34,10 @@ async fn commands_that_change_something_are_recorded_with_author_names_and_outco
         ),
         (&snapshot, "SaveSnapshot".to_owned()),
     ] {
-        cluster.json(&command.split(' ').collect::<Vec<_>>()).await;
+        let output = cluster.cli(&command.split(' ').collect::<Vec<_>>()).await;
+        // This cluster has compaction disabled.
+        let is_rejected = command.starts_with("compact");
+        assert_eq!(output.status.success(), !is_rejected, "{output:?}");
         let action = until("the outcome is recorded", async || {
             let trail = cluster.json(&["audit"]).await;
             let method = what.split(' ').next();
@@ -49,7 +52,16 @@ async fn commands_that_change_something_are_recorded_with_author_names_and_outco
             action["what"].as_str().unwrap().starts_with(&what),
             "{action}"
         );
-        assert_eq!(action["outcome"], "done");
+        match is_rejected {
+            true => assert!(
+                action["outcome"]
+                    .as_str()
+                    .unwrap()
+                    .contains("compaction is disabled"),
+                "{action}"
+            ),
+            false => assert_eq!(action["outcome"], "done"),
+        }
         assert!(
             action["who"].as_str().unwrap().starts_with("127."),
             "{action}"

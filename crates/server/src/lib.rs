@@ -184,6 +184,7 @@ async fn serve(
         never = run_restarting("certificates", certificates) => match never {},
         never = run_restarting("settings", || reload::watch(&host, &hangups, &renewed)) => match never {},
         never = run_restarting("bootstrap", || bootstrap::initial::run(&host)) => match never {},
+        never = threads::sample_delays(host.raft(), host.calls()) => match never {},
         reason = monitor::run(&host) => Err(ServerError::OutOfService(reason)),
         reason = quorate_runtime::tasks::wait_for_lost_task() => Err(ServerError::Stopped(reason)),
         ended = &mut sockets => Err(ServerError::Stopped(match ended {

@@ -5,12 +5,27 @@ use std::path::Path;
 
 use quorate_coord::alarm::Alarm;
 use quorate_rpc::proto::quorate::admin::StatusResponse;
-use quorate_runtime::metrics::{Counter, Declared, Gauge, Label, Metric, Publisher, declare};
+use quorate_runtime::metrics::{
+    Counter, Declared, Gauge, Histogram, Label, Metric, Publisher, SECONDS, declare,
+};
 
 use crate::monitor::HealthReport;
 
+/// The runtimes of a replica, as metrics name them.
+pub(crate) const THREADS: [&str; 2] = ["raft", "requests"];
+
 declare! {
     static METRICS;
+
+    /// How late a timer task runs.
+    pub(crate) static QUEUE_DELAY_SECONDS: Histogram<1> = Histogram::new(&SECONDS, Metric {
+        name: "quorate_queue_delay_seconds",
+        text: "Time that a ready task waits for a thread, sampled ten times a second with a timer of 1 ms resolution",
+        publisher: Publisher::Replica,
+        unit: "seconds",
+        question: "How long does work wait for [a thread or a CPU](resources.md#cpu)?",
+        labels: [Label::known(&["threads"], || THREADS.to_vec())],
+    });
 
     static READY: Gauge = Gauge::new(Metric {
         name: "quorate_ready",

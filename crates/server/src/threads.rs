@@ -4,15 +4,23 @@
 //! the health port. Client requests and the leader's loops run in a second runtime, created here, so a CPU-heavy
 //! request can delay other requests but not heartbeats.
 
+use std::convert::Infallible;
 use std::io;
 use std::time::Duration;
 
+use quorate_runtime::tasks::run_restarting;
 use tokio::runtime::{Builder, Handle, Runtime};
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep_until};
+
+use crate::metrics;
 
 /// The environment variable that overrides the thread count of [`for_calls`].
 pub const WORKERS: &str = "TOKIO_WORKER_THREADS";
 /// How long unfinished calls may take at the end.
 const STOP_TIMEOUT: Duration = Duration::from_secs(1);
+/// Time between two samples of a runtime's queueing delay.
+const SAMPLE_INTERVAL: Duration = Duration::from_millis(100);
 
 fn processors() -> usize {
     std::thread::available_parallelism().map_or(1, usize::from)
@@ -27,6 +35,27 @@ pub fn for_raft() -> usize {
 /// threads of their own.
 pub fn for_calls() -> usize {
     processors().saturating_sub(1).max(1)
+}
+
+/// Records how long a task that is ready waits for the threads of each runtime.
+pub(super) async fn sample_delays(raft: &Handle, requests: &Handle) -> Infallible {
+    let mut samplers = JoinSet::new();
+    for (name, runtime) in metrics::THREADS.into_iter().zip([raft, requests]) {
+        samplers.spawn_on(
+            run_restarting("queue-delay", move || sample_delay(name)),
+            runtime,
+        );
+    }
+    std::future::pending().await
+}
+
+async fn sample_delay(threads: &'static str) -> Infallible {
+    let delays = metrics::QUEUE_DELAY_SECONDS.with([threads]);
+    loop {
+        let due = Instant::now() + SAMPLE_INTERVAL;
+        sleep_until(due).await;
+        delays.record(due.elapsed().as_secs_f64());
+    }
 }
 
 /// The runtime of calls. Dropping it ends them.

@@ -5,6 +5,7 @@
 //! watch channels, send heartbeats and time ticks, and report plausible flush and compaction results. `GOALS` lists the
 //! targets.
 
+mod apart;
 mod cold;
 mod compaction;
 mod fleet;
@@ -19,15 +20,17 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use futures::future::LocalBoxFuture;
 use quorate_local_cluster::cluster::{self, Cluster, Process};
-use quorate_local_cluster::usage::{cpu_time, cpus};
+use quorate_local_cluster::usage::{self, cpu_time, cpus};
 use quorate_rpc::{Client, ClientOptions};
 use serde::Serialize;
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use super::callers;
+use super::callers::{self, Caller};
+use super::latencies::Latencies;
 use super::paced::Paced;
+use apart::Apart;
 use fleet::Fleet;
 use load::{Echo, Reader, Writer};
 use stand_in::StandIn;
@@ -40,6 +43,10 @@ const CONNECTIONS: usize = 8;
 const WRITERS: usize = 500;
 /// Calls for segments a second, over all writers.
 const ASSIGNS: u32 = 500;
+/// Requests a second to the bare server, at the same time.
+const PROBES: u32 = 100;
+/// If the bare server misses a latency goal too, the goal is this many times its P99.
+const PROBE_FACTOR: f64 = 3.0;
 /// Readers that wait for their answers.
 const READERS: usize = 64;
 
@@ -50,6 +57,7 @@ const GOALS: Goals = Goals {
     assign_p50_ms: 5.0,
     assign_p99_ms: 20.0,
     reads_per_s: 10_000.0,
+    memory_mb: 550.0,
 };
 
 /// Upper limits; for reads the lower limit.
@@ -65,6 +73,8 @@ pub struct Goals {
     pub assign_p99_ms: f64,
     /// Reads of metadata.
     pub reads_per_s: f64,
+    /// Resident memory of a replica.
+    pub memory_mb: f64,
 }
 
 /// Sizes of the cluster.
@@ -131,10 +141,51 @@ pub struct Report {
     pub echoes_per_s: f64,
     /// `reads_per_s` as a part of `echoes_per_s`.
     pub reads_ratio: f64,
+    /// Resident memory of the largest replica, after the measurements.
+    pub memory_mb: f64,
     /// Calls of data nodes that failed; each was logged.
     pub failed: u64,
     /// Whether one replica led all the time. Otherwise the figures are those of a cluster that lost its leader.
     pub one_leader: bool,
+}
+
+impl Report {
+    /// The goals that were missed.
+    pub fn missed(&self) -> Vec<&'static str> {
+        let (goals, work) = (&self.goals, &self.work);
+        let is_fast = |ms: f64, goal: f64, probe: f64| {
+            ms <= goal || (probe > goal && ms <= work.probe_p99_ms * PROBE_FACTOR)
+        };
+        let reads = match self.echoes_per_s < goals.reads_per_s {
+            true => self.echoes_per_s / PROBE_FACTOR,
+            false => goals.reads_per_s,
+        };
+        let checks = [
+            ("channel assignment", self.assigned_s <= goals.assigned_s),
+            (
+                "tick to flush P99",
+                is_fast(
+                    work.dispatch_p99_ms,
+                    goals.dispatch_p99_ms,
+                    work.probe_p99_ms,
+                ),
+            ),
+            (
+                "AssignSegmentID P50",
+                is_fast(work.assign_p50_ms, goals.assign_p50_ms, work.probe_p50_ms),
+            ),
+            (
+                "AssignSegmentID P99",
+                is_fast(work.assign_p99_ms, goals.assign_p99_ms, work.probe_p99_ms),
+            ),
+            ("GetSegmentInfo", self.reads_per_s >= reads),
+            ("memory", self.memory_mb <= goals.memory_mb),
+            ("no failed request", self.failed == 0),
+            ("one leader", self.one_leader),
+        ];
+        let missed = checks.into_iter().filter(|(_, is_met)| !is_met);
+        missed.map(|(goal, _)| goal).collect()
+    }
 }
 
 /// CPU time that the leader needs.
@@ -161,6 +212,10 @@ pub struct Work {
     pub assign_p50_ms: f64,
     /// What all but the slowest hundredth took at most.
     pub assign_p99_ms: f64,
+    /// P50 of a bare gRPC server, with the priority of the replicas' requests, at the same time.
+    pub probe_p50_ms: f64,
+    /// Its P99.
+    pub probe_p99_ms: f64,
     /// Compactions that data nodes were given.
     pub compactions: u64,
     /// The most they had at a time.
@@ -189,9 +244,7 @@ async fn load_and_measure(options: &Options) -> Result<Report> {
 }
 
 async fn measure(cluster: &Cluster, options: &Options, tasks: &mut JoinSet<()>) -> Result<Report> {
-    let clients: Vec<Client> = (0..CONNECTIONS)
-        .map(|_| Client::new(cluster.endpoints(), ClientOptions::default()))
-        .collect::<Result<_, _>>()?;
+    let clients = connect(&cluster.endpoints())?;
     let client = &clients[0];
     let collections = cold::collections(client, options.collections, options.channels).await?;
     let fleet = Arc::new(Fleet::new(&collections)?);
@@ -218,11 +271,17 @@ async fn measure(cluster: &Cluster, options: &Options, tasks: &mut JoinSet<()>) 
     let ticks = fleet.counts.ticks.load(Ordering::Relaxed) - before;
     let ticks_per_s = ticks as f64 / time.as_secs_f64();
     quorate_runtime::stderr::tell!("measuring flushes, compactions and segment assignments …");
-    let work = work(&fleet, &clients, pid, time).await?;
+    let bare = Apart::start(
+        "bare-server",
+        quorate_raft_store::lower_call_thread_priority,
+    )?;
+    let bare_address = serve_bare(cluster, &fleet, client, &bare).await?;
+    let work = work(cluster, &fleet, &bare_address, pid, time).await?;
     fleet.ticks.store(false, Ordering::Relaxed);
     quorate_runtime::stderr::tell!("measuring reads …");
-    let (reads_per_s, echoes_per_s) = reads(cluster, &fleet, &clients, time, tasks).await?;
+    let (reads_per_s, echoes_per_s) = reads(&fleet, &clients, &bare_address, time).await?;
     let (_, last) = cluster.wait_for_leader().await?;
+    let pids: Vec<u32> = cluster.replicas().filter_map(Process::pid).collect();
     let more_ms = ticking.leader_ms_per_s - resting.leader_ms_per_s;
     Ok(Report {
         replicas: REPLICAS,
@@ -242,6 +301,7 @@ async fn measure(cluster: &Cluster, options: &Options, tasks: &mut JoinSet<()>) 
         reads_per_s,
         echoes_per_s,
         reads_ratio: reads_per_s / echoes_per_s.max(1.0),
+        memory_mb: usage::memory(&pids)? as f64 / 1e6,
         failed: fleet.counts.failed.load(Ordering::Relaxed),
         one_leader: last.term == leader.term,
     })
@@ -257,18 +317,68 @@ async fn processor(pid: u32, time: Duration) -> Processor {
     }
 }
 
-async fn work(fleet: &Arc<Fleet>, clients: &[Client], pid: u32, time: Duration) -> Result<Work> {
+fn connect(endpoints: &[String]) -> Result<Vec<Client>> {
+    let connect = |_| Client::new(endpoints.to_vec(), ClientOptions::default());
+    Ok((0..CONNECTIONS).map(connect).collect::<Result<_, _>>()?)
+}
+
+/// Starts a server that only responds, and returns its address.
+async fn serve_bare(
+    cluster: &Cluster,
+    fleet: &Arc<Fleet>,
+    client: &Client,
+    on: &Apart,
+) -> Result<String> {
+    let binding = TcpListener::bind((cluster.address().to_owned(), 0));
+    let listener = on.handle().spawn(binding).await??;
+    let address = listener.local_addr()?.to_string();
+    let server = Arc::new(StandIn::new(fleet.clone(), client.clone()));
+    on.handle().spawn(server.serve(listener));
+    Ok(address)
+}
+
+/// Assigns segments and probes the bare server for `time`. Returns the latencies of both.
+async fn write(
+    endpoints: Vec<String>,
+    bare: String,
+    fleet: Arc<Fleet>,
+    time: Duration,
+) -> Result<(Latencies, Latencies)> {
+    let (clients, probes) = (connect(&endpoints)?, connect(&[bare])?);
     let next = Arc::new(AtomicUsize::new(0));
-    let writers = clients.iter().cycle().take(WRITERS).map(|client| Writer {
+    let writer = |client: &Client| Writer {
         fleet: fleet.clone(),
         client: client.clone(),
         next: next.clone(),
-    });
+    };
+    // The first request opens the connection and finds the leader.
+    for (client, probe) in clients.iter().zip(&probes) {
+        writer(client).call(0).await?;
+        Echo(probe.clone()).call(0).await?;
+    }
+    let writers = clients.iter().cycle().take(WRITERS).map(writer);
     let writers = Paced::start(writers.collect(), ASSIGNS);
+    let probes = probes.iter().cycle().take(PROBES as usize);
+    let probes = Paced::start(probes.cloned().map(Echo).collect(), PROBES);
+    tokio::time::sleep(time).await;
+    tokio::try_join!(writers.stop(), probes.stop())
+}
+
+async fn work(
+    cluster: &Cluster,
+    fleet: &Arc<Fleet>,
+    bare: &str,
+    pid: u32,
+    time: Duration,
+) -> Result<Work> {
+    // Writers must not queue behind a thousand stubs.
+    let writers = Apart::start("writers", || ())?;
+    let writing = write(cluster.endpoints(), bare.to_owned(), fleet.clone(), time);
+    let writing = writers.handle().spawn(writing);
     fleet.fills.store(true, Ordering::Relaxed);
     let processor = processor(pid, time).await;
     fleet.fills.store(false, Ordering::Relaxed);
-    let assigns = writers.stop().await?;
+    let (assigns, probes) = writing.await??;
     // Flushes in flight must end before reads are measured.
     fleet.flushes.close();
     fleet.flushes.wait().await;
@@ -281,6 +391,8 @@ async fn work(fleet: &Arc<Fleet>, clients: &[Client], pid: u32, time: Duration) 
         assigns: assigns.count(),
         assign_p50_ms: assigns.ms(0.50),
         assign_p99_ms: assigns.ms(0.99),
+        probe_p50_ms: probes.ms(0.50),
+        probe_p99_ms: probes.ms(0.99),
         compactions: fleet.counts.compactions.load(Ordering::Relaxed),
         compactions_max: fleet.compactions_max(),
     })
@@ -288,19 +400,12 @@ async fn work(fleet: &Arc<Fleet>, clients: &[Client], pid: u32, time: Duration) 
 
 /// Reads a second, and calls a second to a server that only answers.
 async fn reads(
-    cluster: &Cluster,
     fleet: &Arc<Fleet>,
     clients: &[Client],
+    bare: &str,
     time: Duration,
-    tasks: &mut JoinSet<()>,
 ) -> Result<(f64, f64)> {
-    let listener = TcpListener::bind((cluster.address(), 0)).await?;
-    let address = listener.local_addr()?.to_string();
-    let server = Arc::new(StandIn::new(fleet.clone(), clients[0].clone()));
-    tasks.spawn(server.serve(listener));
-    let echoing: Vec<Client> = (0..CONNECTIONS)
-        .map(|_| Client::new([address.clone()], ClientOptions::default()))
-        .collect::<Result<_, _>>()?;
+    let echoing = connect(&[bare.to_owned()])?;
     let readers = clients.iter().cycle().take(READERS).map(|client| Reader {
         fleet: fleet.clone(),
         client: client.clone(),

@@ -69,12 +69,12 @@ const fn case(call: Call, clients: u16, at_least: f64) -> Case {
 }
 
 const CASES: [Case; 6] = [
-    case(Call::Put, 1, 1.1),
+    case(Call::Put, 1, 1.2),
     case(Call::Put, 64, 2.0),
-    case(Call::Put, 256, 2.2),
+    case(Call::Put, 256, 2.4),
     case(Call::Get, 64, 2.2),
     case(Call::Txn, 64, 2.0),
-    case(Call::Watch, 1000, 1.2),
+    case(Call::Watch, 1000, 1.5),
 ];
 
 /// Medians of one side.

@@ -17,7 +17,7 @@ use super::latencies::Latencies;
 /// Callers that are at work until they are stopped.
 pub(super) struct Paced {
     stop: Arc<AtomicBool>,
-    tasks: JoinSet<Result<Latencies>>,
+    tasks: JoinSet<Result<Vec<Duration>>>,
 }
 
 impl Paced {
@@ -43,7 +43,7 @@ impl Paced {
         self.stop.store(true, Ordering::Relaxed);
         let mut latencies = Latencies::new()?;
         while let Some(own) = self.tasks.join_next().await {
-            latencies.add(own??)?;
+            own??.into_iter().for_each(|it| latencies.record(it));
         }
         Ok(latencies)
     }
@@ -55,13 +55,14 @@ async fn run(
     mut due: Instant,
     interval: Duration,
     stop: Arc<AtomicBool>,
-) -> Result<Latencies> {
-    let mut latencies = Latencies::new()?;
+) -> Result<Vec<Duration>> {
+    // Not a histogram: allocating one for each of hundreds of callers would delay their first calls by 100 ms.
+    let mut latencies = Vec::new();
     let mut turn = number;
     while !stop.load(Ordering::Relaxed) {
         tokio::time::sleep_until(due).await;
         caller.call(turn).await?;
-        latencies.record(due.elapsed());
+        latencies.push(due.elapsed());
         due += interval;
         turn += 1;
     }

@@ -19,13 +19,6 @@ use super::stand_in::StandIn;
 /// From one time tick of a channel to the next.
 const TICK: Duration = Duration::from_secs(1);
 
-thread_local! {
-    /// Lowers the priority of a stand-in's thread to that of a replica's calls, once. Real data nodes run on other
-    /// machines; here they would go before the leader. Done at the first heartbeat, because replicas that start later
-    /// would inherit it.
-    static LEVEL: () = quorate_raft_store::lower_call_thread_priority();
-}
-
 /// A data node that is registered.
 pub(super) struct Registered {
     session: String,
@@ -70,7 +63,6 @@ impl StandIn {
     async fn beat(&self, address: &str, mut registered: Registered) {
         loop {
             tokio::time::sleep(registered.heartbeat).await;
-            LEVEL.with(|()| ());
             let request = HeartbeatRequest {
                 node_id: self.id.load(Ordering::Relaxed),
                 session: registered.session.clone(),
@@ -95,7 +87,8 @@ impl StandIn {
 
     async fn report(&self) {
         let mut interval = tokio::time::interval(TICK);
-        interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        // The stubs share a thread. When it is late, they must not all end up in one phase.
+        interval.set_missed_tick_behavior(MissedTickBehavior::Skip);
         for round in 0.. {
             interval.tick().await;
             if self.fleet.ticks.load(Ordering::Relaxed)

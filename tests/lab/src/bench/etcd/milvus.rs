@@ -1,6 +1,8 @@
-//! The keys of a large Milvus in Quorate and in etcd, one after the other: what `quorate doctor` costs.
+//! The keys of a large Milvus in Quorate and in etcd, one after the other: what a coordinator's start and
+//! `quorate doctor` cost.
 
 mod layout;
+mod listing;
 
 use std::path::Path;
 use std::process::Stdio;
@@ -14,6 +16,7 @@ use quorate_rpc::proto::etcd::kv_client::KvClient;
 use quorate_rpc::proto::etcd::{PutRequest, RequestOp, TxnRequest, request_op};
 use serde::Serialize;
 use tokio::time::{Instant, MissedTickBehavior, sleep};
+use tonic::Code;
 
 use super::cluster::Etcd;
 use super::load::Target;
@@ -21,10 +24,13 @@ use super::member::open;
 use super::servers::Servers;
 use super::{Clusters, START_TIMEOUT};
 use crate::bench::latencies::Latencies;
+pub use listing::Listing;
 
 /// Segments in a transaction; etcd accepts 128 operations.
 const SEGMENTS_AT_ONCE: usize = 16;
 const WRITERS: usize = 32;
+/// With millions of keys, some of etcd's requests time out.
+const FILL_ATTEMPTS: u32 = 10;
 /// Another client puts a key and reads it at this interval.
 const PROBE_INTERVAL: Duration = Duration::from_millis(5);
 const CALM: Duration = Duration::from_secs(10);
@@ -32,6 +38,10 @@ const CALM: Duration = Duration::from_secs(10);
 const SECONDS_MAX: f64 = 120.0;
 const MEMORY_MB_MAX: f64 = 1000.0;
 const P99_FACTOR_MAX: f64 = 2.0;
+/// Milvus's `etcd.requestTimeout`.
+const PAGE_SECONDS_MAX: f64 = 10.0;
+/// The listing's time and memory, as a share of etcd's.
+const LISTING_SHARE_MAX: f64 = 0.5;
 
 /// The doctor on one side, without the file check.
 #[derive(Debug, Serialize)]
@@ -46,6 +56,15 @@ pub struct Doctor {
     pub busy_p99_ms: f64,
 }
 
+/// One cluster.
+#[derive(Debug, Serialize)]
+pub struct Side {
+    /// The coordinator's listing.
+    pub listing: Listing,
+    /// The doctor.
+    pub doctor: Doctor,
+}
+
 /// Both sides.
 #[derive(Debug, Serialize)]
 pub struct Report {
@@ -54,20 +73,28 @@ pub struct Report {
     /// Segments, each with seven keys.
     pub segments: u32,
     /// Our replicas.
-    pub quorate: Doctor,
+    pub quorate: Side,
     /// Etcd's members.
-    pub etcd: Doctor,
+    pub etcd: Side,
 }
 
 impl Report {
-    /// Whether the goals are met.
-    pub fn holds(&self) -> bool {
+    /// Whether the listing meets its goals.
+    pub fn listing_holds(&self) -> bool {
+        let (ours, theirs) = (&self.quorate.listing, &self.etcd.listing);
+        ours.page_seconds <= PAGE_SECONDS_MAX
+            && ours.seconds <= theirs.seconds * LISTING_SHARE_MAX
+            && ours.memory_mb <= theirs.memory_mb * LISTING_SHARE_MAX
+    }
+
+    /// Whether the doctor meets its goals.
+    pub fn doctor_holds(&self) -> bool {
         let Doctor {
             seconds,
             memory_mb,
             calm_p99_ms,
             busy_p99_ms,
-        } = self.quorate;
+        } = self.quorate.doctor;
         seconds <= SECONDS_MAX
             && memory_mb < MEMORY_MB_MAX
             && busy_p99_ms <= calm_p99_ms * P99_FACTOR_MAX
@@ -103,19 +130,22 @@ pub fn run(clusters: &Clusters, segments: u32) -> LocalBoxFuture<'_, Result<Repo
     })
 }
 
-async fn measure(target: &Target, binary: &Path, segments: u32) -> Result<Doctor> {
+async fn measure(target: &Target, binary: &Path, segments: u32) -> Result<Side> {
     target.prepare(START_TIMEOUT).await?;
     fill(target, segments).await?;
+    usage::rest(&target.pids).await?;
+    let listing = listing::measure(target, segments).await?;
     usage::rest(&target.pids).await?;
     let (calm_p99_ms, ()) = p99_during(target, sleep(CALM)).await?;
     let began = Instant::now();
     let (busy_p99_ms, memory) = p99_during(target, doctor(target, binary, segments)).await?;
-    Ok(Doctor {
+    let doctor = Doctor {
         seconds: began.elapsed().as_secs_f64(),
         memory_mb: memory? as f64 / 1e6,
         calm_p99_ms,
         busy_p99_ms,
-    })
+    };
+    Ok(Side { listing, doctor })
 }
 
 async fn fill(target: &Target, segments: u32) -> Result<()> {
@@ -137,7 +167,16 @@ async fn fill(target: &Target, segments: u32) -> Result<()> {
             ..TxnRequest::default()
         };
         let mut client = client.clone();
-        async move { client.txn(request).await.map(drop) }
+        async move {
+            let mut attempts = 1..FILL_ATTEMPTS;
+            loop {
+                match client.txn(request.clone()).await {
+                    Err(error)
+                        if error.code() == Code::Unavailable && attempts.next().is_some() => {}
+                    written => return written.map(drop),
+                }
+            }
+        }
     });
     Ok(writes.buffer_unordered(WRITERS).try_collect().await?)
 }

@@ -1,7 +1,7 @@
 //! `quorate-lab bench capacity`.
 
-use quorate::CliError;
 use quorate::answer::{CommandOutput, TableColumn, format_table};
+use quorate::{CliError, Exit};
 
 use crate::bench::capacity::{self, Options, Report};
 
@@ -33,7 +33,8 @@ pub(crate) async fn run(args: Args) -> Result<CommandOutput, CliError> {
         seconds: args.seconds,
     })
     .await?;
-    CommandOutput::new(&report, text_of(&report))
+    let output = CommandOutput::new(&report, text_of(&report))?;
+    Ok(output.exit_unless(report.missed().is_empty(), Exit::Failed))
 }
 
 fn text_of(report: &Report) -> String {
@@ -73,17 +74,32 @@ fn text_of(report: &Report) -> String {
             ms(goals.assign_p99_ms),
         ),
         row(
+            "bare gRPC server at the same time, P50",
+            ms(work.probe_p50_ms),
+            String::new(),
+        ),
+        row(
+            "bare gRPC server at the same time, P99",
+            ms(work.probe_p99_ms),
+            String::new(),
+        ),
+        row(
+            "memory of the largest replica",
+            format!("{:.0} MB", report.memory_mb),
+            format!("{:.0} MB", goals.memory_mb),
+        ),
+        row(
             "GetSegmentInfo, requests/s",
             format!("{:.0}", report.reads_per_s),
             format!("{:.0}", goals.reads_per_s),
         ),
         row(
-            "no-op gRPC server, requests/s",
+            "bare gRPC server, requests/s",
             format!("{:.0}", report.echoes_per_s),
             String::new(),
         ),
         row(
-            "ratio of GetSegmentInfo to the no-op server",
+            "ratio of GetSegmentInfo to the bare server",
             format!("{:.2}", report.reads_ratio),
             String::new(),
         ),
@@ -128,6 +144,10 @@ fn text_of(report: &Report) -> String {
         work.compactions_max,
         format_table(&columns, rows),
     );
+    let missed = report.missed();
+    if !missed.is_empty() {
+        text.push_str(&format!("\n\nmissed goals: {}", missed.join(", ")));
+    }
     if report.failed > 0 {
         text.push_str(&format!(
             "\n\n{} requests from data nodes failed",

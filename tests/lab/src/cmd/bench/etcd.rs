@@ -47,7 +47,7 @@ pub(crate) struct Args {
         value_parser = clap::value_parser!(u64).range(1..=10_000)
     )]
     churn: Option<u64>,
-    /// Instead, write the keys of a Milvus with this many segments, and measure `quorate doctor`
+    /// Instead, write the keys of a Milvus with this many segments, and measure a coordinator's listing and `quorate doctor`
     #[arg(
         long,
         value_name = "N",
@@ -80,7 +80,8 @@ pub(crate) async fn run(args: Args) -> Result<CommandOutput, CliError> {
     if let Some(segments) = args.segments {
         let report = milvus::run(&clusters, segments).await?;
         let text = text_of_milvus(&report);
-        return Ok(CommandOutput::new(&report, text)?.exit_unless(report.holds(), Exit::Failed));
+        let holds = report.listing_holds() && report.doctor_holds();
+        return Ok(CommandOutput::new(&report, text)?.exit_unless(holds, Exit::Failed));
     }
     if args.deletions {
         let report = deletions::run(&clusters, args.rounds).await?;
@@ -98,23 +99,43 @@ pub(crate) async fn run(args: Args) -> Result<CommandOutput, CliError> {
 }
 
 fn text_of_milvus(report: &milvus::Report) -> String {
-    let figures = ["doctor s", "doctor MB", "P99 ms before", "P99 ms during"];
+    let figures = [
+        "listing s",
+        "slowest page s",
+        "server MB",
+        "doctor s",
+        "doctor MB",
+        "P99 ms before",
+        "P99 ms during",
+    ];
     let columns: Vec<_> = iter::once(TableColumn::Text("cluster"))
         .chain(figures.map(TableColumn::Number))
         .collect();
     let rows = [("Quorate", &report.quorate), ("etcd", &report.etcd)].map(|(name, it)| {
-        let figures = [it.seconds, it.memory_mb, it.calm_p99_ms, it.busy_p99_ms];
+        let (listing, doctor) = (&it.listing, &it.doctor);
+        let figures = [
+            listing.seconds,
+            listing.page_seconds,
+            listing.memory_mb,
+            doctor.seconds,
+            doctor.memory_mb,
+            doctor.calm_p99_ms,
+            doctor.busy_p99_ms,
+        ];
         iter::once(name.to_owned())
             .chain(figures.map(|it| format!("{it:.1}")))
             .collect()
     });
+    let verdict = |holds: bool| if holds { "met" } else { "NOT met" };
     format!(
         "{} segments on {} CPUs; P99 is that of another client's puts and reads\n\n{}\n\n\
-         goal on Quorate: two minutes, 1 GB and twice the P99: {}",
+         goal of the listing, 10 s per page and half of etcd's time and memory: {}\n\
+         goal of the doctor, two minutes, 1 GB and twice the P99: {}",
         report.segments,
         report.cpus,
         format_table(&columns, rows),
-        if report.holds() { "met" } else { "NOT met" }
+        verdict(report.listing_holds()),
+        verdict(report.doctor_holds()),
     )
 }
 

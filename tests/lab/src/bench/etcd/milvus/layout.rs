@@ -8,7 +8,10 @@ use quorate_rpc::proto::milvus::msg::MsgPosition;
 /// Milvus's IDs and timestamps are about this large.
 const FIRST_ID: i64 = 470_000_000_000_000_000;
 const ROWS: i64 = 100_000;
-const COLLECTIONS: u32 = 100;
+/// With 800,000 segments, the binlogs of each collection fill a page of a listing.
+const COLLECTIONS: u32 = 32;
+/// Keys per segment.
+pub(super) const KEYS: u64 = 7;
 const ROOT: &str = "by-dev/meta";
 
 /// The fields of `milvus.proto.etcd.CollectionInfo` that matter here.
@@ -33,6 +36,19 @@ struct SegmentIndex {
     state: i32,
     #[prost(string, repeated, tag = "11")]
     files: Vec<String>,
+}
+
+/// The prefixes that a starting coordinator lists. Together they have [`KEYS`] keys of each segment.
+pub(super) fn listed_prefixes() -> Vec<String> {
+    let of_collections = ["s", "binlog", "statslog", "deltalog"]
+        .into_iter()
+        .flat_map(|table| {
+            let ids = (0..COLLECTIONS).map(|number| FIRST_ID + i64::from(number));
+            ids.map(move |id| format!("{ROOT}/datacoord-meta/{table}/{id}/"))
+        });
+    std::iter::once(format!("{ROOT}/segment-index/"))
+        .chain(of_collections)
+        .collect()
 }
 
 /// The keys and values of one segment, and of its collection if it is the first one there.

@@ -192,7 +192,16 @@ async fn damage_a_follower(cluster: &mut Cluster, database: &str) -> (usize, Str
         cluster.status(follower).await
     })
     .await;
-    let table = std::fs::read_dir(cluster.replica_folder(follower).join(database))
+    let folder = cluster.replica_folder(follower).join(database);
+    if database != "log" {
+        // After the first read, RocksDB rewrites the new table from its cache, which would undo the damage.
+        until("the table is rewritten", async || {
+            let log = std::fs::read_to_string(folder.join("LOG")).ok()?;
+            log.contains("table_file_deletion").then_some(())
+        })
+        .await;
+    }
+    let table = std::fs::read_dir(folder)
         .unwrap()
         .map(|item| item.unwrap().path())
         .filter(|path| path.extension().is_some_and(|ext| ext == "sst"))

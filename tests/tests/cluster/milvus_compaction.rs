@@ -340,7 +340,8 @@ async fn old_files_of_an_aborted_compaction_are_orphans() {
         format!("{}/100/{}", key_of("insert_log", SEGMENT), SEGMENT + 1),
         0,
     );
-    std::fs::write(live, "rows").unwrap();
+    // A truncated live binlog would stop the deletion of orphans.
+    std::fs::write(live, "PAR1 rows PAR1").unwrap();
     let of_another_milvus = write(
         format!("insert_log/{OUTPUT}/{OUTPUT}/{OUTPUT}/100/{DELTALOG}"),
         48,

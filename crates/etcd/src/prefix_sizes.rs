@@ -7,7 +7,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
-/// Prefixes are at most this much longer than the counted one, and have at most [`DEPTH_MAX`] more slashes.
+/// Prefixes are at most this much longer than the counted one, and have at most `DEPTH_MAX` more slashes.
 pub const NAME_BYTES_MAX: usize = 256;
 const DEPTH_MAX: usize = 8;
 /// Prefixes that are kept for having the most bytes, and as many for having the most keys.

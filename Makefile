@@ -229,7 +229,7 @@ bench-milvus: lab ## measure how long Milvus with 200,000 segments waits for its
 bench-scale: lab ## fill three replicas with a million segments, and measure memory, restart and snapshot: SEGMENTS=10000,100000
 	@$(LAB) bench scale $(if $(SEGMENTS),--segments $(SEGMENTS))
 
-bench-etcd: lab ## benchmark the etcd API, alternating with etcd; KEYS=1000000 measures memory, restart and snapshot with that many keys; DELETIONS=1 latency during a large deletion; CHURN=40 memory over that many minutes; SEGMENTS=800000 a large Milvus's listing, and the doctor
+bench-etcd: lab ## benchmark the etcd API, alternating with etcd; KEYS=1000000 measures memory, restart and snapshot with that many keys; DELETIONS=1 latency during a large deletion; CHURN=40 memory over that many minutes; SEGMENTS=800000 Milvus's startup listing, and the doctor
 	@etcd=$$(scripts/etcd.sh $(TARGET)) && $(LAB) bench etcd --etcd "$$etcd" $(if $(KEYS),--keys $(KEYS)) $(if $(DELETIONS),--deletions) $(if $(CHURN),--churn $(CHURN)) $(if $(SEGMENTS),--segments $(SEGMENTS))
 
 bench-store: lab ## compare the Raft log's write performance with raw fsync on this disk

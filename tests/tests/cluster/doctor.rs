@@ -1,4 +1,4 @@
-//! `quorate doctor` as an operator runs it. `tests/milvus` checks a real Milvus.
+//! `quorate doctor` as an operator runs it. `tests/milvus` runs it against Milvus itself.
 
 use quorate_rpc::proto::quorate::admin::ListReplicasRequest;
 use quorate_rpc::proto::quorate::admin::admin_client::AdminClient;

@@ -66,7 +66,7 @@ pub struct Patient<'a> {
     pub is_live: bool,
 }
 
-/// Checks a Milvus.
+/// Checks a Milvus deployment.
 ///
 /// # Errors
 /// Its keys or its object store cannot be read, or it does not exist.

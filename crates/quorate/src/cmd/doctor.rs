@@ -1,4 +1,4 @@
-//! `quorate doctor`: checks the cluster, and the metadata of each Milvus in it, in an etcd cluster or in a snapshot.
+//! `quorate doctor`: checks the cluster, and the metadata of each Milvus deployment in it, in an etcd cluster or in a snapshot.
 
 mod source;
 mod text;
@@ -30,16 +30,16 @@ use crate::error::{CliError, Exit};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
-    /// Check the Milvus on this etcd cluster instead; no Quorate cluster is needed
+    /// Check Milvus on this etcd cluster instead; no Quorate cluster is needed
     #[arg(long, value_delimiter = ',', value_name = "HOST:PORT,…")]
     from: Vec<String>,
-    /// Check the Milvus in an etcd snapshot, or in `member/snap/db` of a stopped member, instead
+    /// Check Milvus in an etcd snapshot, or in `member/snap/db` of a stopped member, instead
     #[arg(long, value_name = "FILE", conflicts_with_all = ["from", "etcd_ca"])]
     from_file: Option<PathBuf>,
-    /// Milvus's etcd.rootPath. Default: every Milvus that is found
+    /// Milvus's etcd.rootPath. Default: every deployment that is found
     #[arg(long, value_name = "PATH")]
     root_path: Option<String>,
-    /// Check the files of a Milvus with its own DataCoord: s3://BUCKET/ROOT (its minio.rootPath) or a directory
+    /// Check the files when Milvus runs its own DataCoord: s3://BUCKET/ROOT (its minio.rootPath) or a directory
     #[arg(long, value_name = "URL")]
     object_store: Option<String>,
     /// Skip the check of files, which sends about one request for each

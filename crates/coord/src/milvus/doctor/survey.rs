@@ -1,4 +1,4 @@
-//! A pass over all keys of a Milvus: their size by table, its release, and its clock.
+//! A pass over all keys of a Milvus deployment: their size by table, its release, and its clock.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};

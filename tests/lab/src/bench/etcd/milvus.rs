@@ -1,4 +1,4 @@
-//! The keys of a large Milvus in Quorate and in etcd, one after the other: what a coordinator's start and
+//! The keys of a large Milvus deployment in Quorate and in etcd, one after the other: what a coordinator's start and
 //! `quorate doctor` cost.
 
 mod layout;

@@ -47,7 +47,7 @@ pub(crate) struct Args {
         value_parser = clap::value_parser!(u64).range(1..=10_000)
     )]
     churn: Option<u64>,
-    /// Instead, write the keys of a Milvus with this many segments, and measure a coordinator's listing and `quorate doctor`
+    /// Instead, write Milvus's keys for this many segments, and measure a coordinator's listing and `quorate doctor`
     #[arg(
         long,
         value_name = "N",

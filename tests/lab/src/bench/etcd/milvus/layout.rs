@@ -1,4 +1,4 @@
-//! The keys of a Milvus with its own DataCoord: each segment has four fields, statistics and an index.
+//! The keys of Milvus with its own DataCoord: each segment has four fields, statistics and an index.
 
 use prost::Message;
 use quorate_rpc::proto::milvus::common::{IndexState, SegmentState};

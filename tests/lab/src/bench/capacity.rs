@@ -281,7 +281,6 @@ async fn measure(cluster: &Cluster, options: &Options, tasks: &mut JoinSet<()>) 
     quorate_runtime::stderr::tell!("measuring reads …");
     let (reads_per_s, echoes_per_s) = reads(&fleet, &clients, &bare_address, time).await?;
     let (_, last) = cluster.wait_for_leader().await?;
-    let pids: Vec<u32> = cluster.replicas().filter_map(Process::pid).collect();
     let more_ms = ticking.leader_ms_per_s - resting.leader_ms_per_s;
     Ok(Report {
         replicas: REPLICAS,
@@ -301,7 +300,7 @@ async fn measure(cluster: &Cluster, options: &Options, tasks: &mut JoinSet<()>) 
         reads_per_s,
         echoes_per_s,
         reads_ratio: reads_per_s / echoes_per_s.max(1.0),
-        memory_mb: usage::memory(&pids)? as f64 / 1e6,
+        memory_mb: usage::memory(&cluster.replica_pids())? as f64 / 1e6,
         failed: fleet.counts.failed.load(Ordering::Relaxed),
         one_leader: last.term == leader.term,
     })

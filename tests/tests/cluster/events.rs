@@ -65,8 +65,13 @@ async fn every_replica_tells_the_same_story() {
     let mut cluster = Cluster::start(Options::new(3, 2).patient()).await;
     cluster.create_collection("docs", 1).await;
     is_told(&cluster, 0, "node-came").await;
-    let leader = cluster.leader().await;
-    let begun = told_by(&cluster, leader, 0).await.unwrap();
+    // `init` is recorded in the background, once there is an audit trail.
+    let begun = until("init is recorded", async || {
+        let begun = told_by(&cluster, cluster.leader().await, 0).await?;
+        let has_init = begun.iter().any(|told| told.text.starts_with("Init "));
+        has_init.then_some(begun)
+    })
+    .await;
     assert_eq!(begun[0].event, "leader-began", "{begun:?}");
     let from = begun.last().unwrap().number + 1;
 

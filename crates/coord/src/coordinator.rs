@@ -12,6 +12,7 @@ use quorate_replica::Consensus;
 use quorate_replica::clock::Clocks;
 use quorate_replica::machine::Wakes;
 use quorate_replica::machine::handoffs::Handoffs;
+use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::Instant;
 
@@ -45,30 +46,44 @@ pub struct Coordinator {
     watches: Arc<Semaphore>,
     /// One permit for each bulk insert that data nodes may work on at a time.
     imports: Arc<Semaphore>,
+    background: Handle,
+}
+
+/// What a coordinator is started with.
+pub struct CoordinatorParts {
+    /// Its first settings.
+    pub settings: Settings,
+    /// A running Raft node.
+    pub consensus: Consensus,
+    /// The members' clocks.
+    pub clocks: Arc<dyn Clocks>,
+    /// The client for data nodes.
+    pub data_nodes: Arc<dyn DataNodes>,
+    /// The client for Milvus's RootCoord.
+    pub root_coord: Arc<dyn RootCoord>,
+    /// The object store. Without one, no garbage is collected.
+    pub objects: Option<Arc<dyn Objects>>,
+    /// Where problems go that an operator must look at.
+    pub alarms: Arc<Alarms>,
+    /// The runtime of the DataCoord's loops.
+    pub background: Handle,
 }
 
 impl Coordinator {
-    /// Starts the coordinator on a running Raft node. Without an object store, no garbage is collected. Problems that
-    /// an operator must look at go to `alarms`.
-    pub fn start(
-        settings: Settings,
-        consensus: Consensus,
-        wall: Arc<dyn Clocks>,
-        data_nodes: Arc<dyn DataNodes>,
-        root_coord: Arc<dyn RootCoord>,
-        objects: Option<Arc<dyn Objects>>,
-        alarms: Arc<Alarms>,
-    ) -> Arc<Self> {
-        let node = Node::new(settings.leadership(), consensus, wall);
+    /// Starts the coordinator. The proposer and read barriers run in the current runtime.
+    pub fn start(parts: CoordinatorParts) -> Arc<Self> {
+        let settings = parts.settings;
+        let node = Node::new(settings.leadership(), parts.consensus, parts.clocks);
         let etcd = EtcdServer::new(settings.etcd.clone(), node.clone());
         let coordinator = Arc::new_cyclic(|own| Self {
             node: node.clone(),
             etcd: etcd.clone(),
-            data_nodes: Arc::new(MilvusNodes::new(data_nodes, own.clone())),
-            root_coord,
-            objects,
+            data_nodes: Arc::new(MilvusNodes::new(parts.data_nodes, own.clone())),
+            root_coord: parts.root_coord,
+            objects: parts.objects,
             backup_target: OnceLock::new(),
-            alarms,
+            alarms: parts.alarms,
+            background: parts.background,
             scope: ArcSwapOption::empty(),
             long_answers: Semaphore::new(LONG_ANSWERS_MAX),
             watches: Arc::new(Semaphore::new(WATCHES_MAX)),
@@ -133,6 +148,11 @@ impl Coordinator {
     /// The signals that wake the loops.
     pub(crate) fn wakes(&self) -> &Arc<Wakes> {
         self.consensus().store().machine().wakes()
+    }
+
+    /// The runtime of the loops.
+    pub(crate) fn background(&self) -> &Handle {
+        &self.background
     }
 
     pub(crate) fn data_nodes(&self) -> &Arc<dyn DataNodes> {

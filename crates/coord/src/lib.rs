@@ -24,5 +24,5 @@ mod shared_answer;
 mod testing;
 pub mod wire;
 
-pub use coordinator::Coordinator;
+pub use coordinator::{Coordinator, CoordinatorParts};
 pub use error::CoordError;

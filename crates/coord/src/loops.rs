@@ -13,7 +13,7 @@ mod nodes;
 mod object_check;
 mod segments;
 pub(crate) use channels::next_owner;
-pub(crate) use segments::{SWEEP as SEGMENTS_SWEEP, reason_to_seal, seal_of};
+pub(crate) use segments::{SWEEP as SEGMENTS_SWEEP, is_due, reason_to_seal, seal_of};
 mod slow_scan;
 mod snapshots;
 mod stalls;
@@ -34,7 +34,7 @@ use crate::milvus;
 pub(crate) fn add_all(coordinator: &Arc<Coordinator>, scope: &Arc<Scope>, loops: &mut Loops) {
     macro_rules! add {
         ($name:literal, $run:expr) => {
-            loops.add($name, coordinator, scope, $run)
+            loops.add_on(coordinator.background(), $name, coordinator, scope, $run)
         };
     }
     // Loops that change collections, and what belongs to them.

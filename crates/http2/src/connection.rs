@@ -204,7 +204,8 @@ where
                 self.reads_later = true;
                 return Ok(Poll::Pending);
             }
-            if self.input.capacity() - self.input.len() < READ_BYTES / 4 {
+            // An empty buffer starts over, so small requests touch only its first page.
+            if self.input.is_empty() || self.input.capacity() - self.input.len() < READ_BYTES / 4 {
                 self.input.reserve(READ_BYTES);
             }
             let Poll::Ready(read) = pin!(self.io.read_buf(&mut self.input)).poll(cx) else {

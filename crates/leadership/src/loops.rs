@@ -8,6 +8,7 @@ use std::sync::Arc;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use quorate_runtime::tasks::run_restarting_until;
+use tokio::runtime::Handle;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
@@ -19,7 +20,7 @@ type Loop = Box<dyn Fn() -> BoxFuture<'static, ()> + Send + Sync>;
 /// The loops that run for as long as an epoch lasts.
 pub struct Loops {
     cancel: CancellationToken,
-    loops: Vec<(&'static str, Loop)>,
+    loops: Vec<(&'static str, Handle, Loop)>,
 }
 
 impl Loops {
@@ -46,18 +47,35 @@ impl Loops {
         S: Send + Sync + 'static,
         F: Future<Output = ()> + Send + 'static,
     {
+        self.add_on(&Handle::current(), name, owner, state, run);
+    }
+
+    /// Like [`add`](Self::add), for a loop that runs in another runtime.
+    pub fn add_on<O, S, F>(
+        &mut self,
+        runtime: &Handle,
+        name: &'static str,
+        owner: &Arc<O>,
+        state: &Arc<S>,
+        run: impl Fn(Arc<O>, Arc<S>) -> F + Send + Sync + 'static,
+    ) where
+        O: Send + Sync + 'static,
+        S: Send + Sync + 'static,
+        F: Future<Output = ()> + Send + 'static,
+    {
         let (owner, state) = (owner.clone(), state.clone());
         let run = move || run(owner.clone(), state.clone()).boxed();
-        self.loops.push((name, Box::new(run)));
+        self.loops.push((name, runtime.clone(), Box::new(run)));
     }
 
     pub(crate) fn spawn(self) -> JoinSet<()> {
         let mut tasks = JoinSet::new();
-        for (name, run) in self.loops {
+        for (name, runtime, run) in self.loops {
             let cancel = self.cancel.clone();
-            tasks.spawn(async move {
+            let running = async move {
                 run_restarting_until(name, &cancel, run).await;
-            });
+            };
+            tasks.spawn_on(running, &runtime);
         }
         tasks
     }

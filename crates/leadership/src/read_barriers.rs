@@ -5,35 +5,52 @@ use std::time::Duration;
 use quorate_replica::Consensus;
 use quorate_runtime::tasks::run_restarting;
 use tokio::sync::{Mutex, mpsc, oneshot};
-use tokio::time::{Instant, timeout_at};
+use tokio::time::timeout;
 
 use crate::error::{CoordError, Result};
 
-/// Readers that may wait; more are refused.
+/// Readers of each kind that may wait; more are refused.
 const WAITING_MAX: usize = 16_384;
 /// How long a barrier is held back for others to join, if all its readers can wait.
 const SOON: Duration = Duration::from_millis(10);
 
-struct Waiting {
-    answer: oneshot::Sender<Result<()>>,
-    can_wait: bool,
+type Reader = oneshot::Sender<Result<()>>;
+
+/// One end of both queues. Readers that can wait have their own, so that only the first of them wakes the task.
+#[derive(Clone)]
+struct Queues<T> {
+    now: T,
+    soon: T,
+}
+
+fn queues() -> (Queues<mpsc::Sender<Reader>>, Queues<mpsc::Receiver<Reader>>) {
+    let (now, soon) = (mpsc::channel(WAITING_MAX), mpsc::channel(WAITING_MAX));
+    let senders = Queues {
+        now: now.0,
+        soon: soon.0,
+    };
+    let receivers = Queues {
+        now: now.1,
+        soon: soon.1,
+    };
+    (senders, receivers)
 }
 
 /// Shares barriers between readers.
 #[derive(Clone)]
 pub struct ReadBarriers {
-    queue: mpsc::Sender<Waiting>,
+    queues: Queues<mpsc::Sender<Reader>>,
 }
 
 impl ReadBarriers {
     /// Starts the task that runs the barriers; it ends with the last clone of this value.
     pub fn new(consensus: Consensus, timeout: Duration) -> Self {
-        let (queue, waiting) = mpsc::channel::<Waiting>(WAITING_MAX);
+        let (queues, waiting) = queues();
         let waiting = Mutex::new(waiting);
         tokio::spawn(async move {
             run_restarting("reader", || run(&consensus, &waiting, timeout)).await;
         });
-        Self { queue }
+        Self { queues }
     }
 
     /// Waits for a barrier that starts after this call.
@@ -41,7 +58,7 @@ impl ReadBarriers {
     /// # Errors
     /// As [`Consensus::barrier`]; `Overloaded` when too many readers wait.
     pub async fn barrier(&self) -> Result<()> {
-        self.wait(false).await
+        wait(&self.queues.now).await
     }
 
     /// Like [`barrier`](Self::barrier), for calls that nobody is waiting for, such as heartbeats. The barrier may start
@@ -50,72 +67,70 @@ impl ReadBarriers {
     /// # Errors
     /// As [`barrier`](Self::barrier).
     pub async fn barrier_soon(&self) -> Result<()> {
-        self.wait(true).await
-    }
-
-    async fn wait(&self, can_wait: bool) -> Result<()> {
-        let (answer, result) = oneshot::channel();
-        let waiting = Waiting { answer, can_wait };
-        self.queue.try_send(waiting).map_err(|error| match error {
-            mpsc::error::TrySendError::Full(_) => {
-                CoordError::Overloaded("too many reads are waiting".into())
-            }
-            mpsc::error::TrySendError::Closed(_) => {
-                CoordError::NotReady("this replica is stopping".into())
-            }
-        })?;
-        result
-            .await
-            .unwrap_or_else(|_| Err(CoordError::NotReady("this replica is stopping".into())))
+        wait(&self.queues.soon).await
     }
 }
 
-async fn run(consensus: &Consensus, waiting: &Mutex<mpsc::Receiver<Waiting>>, timeout: Duration) {
+async fn wait(queue: &mpsc::Sender<Reader>) -> Result<()> {
+    let stopping = || CoordError::NotReady("this replica is stopping".into());
+    let (reader, result) = oneshot::channel();
+    queue.try_send(reader).map_err(|error| match error {
+        mpsc::error::TrySendError::Full(_) => {
+            CoordError::Overloaded("too many reads are waiting".into())
+        }
+        mpsc::error::TrySendError::Closed(_) => stopping(),
+    })?;
+    result.await.unwrap_or_else(|_| Err(stopping()))
+}
+
+async fn run(
+    consensus: &Consensus,
+    waiting: &Mutex<Queues<mpsc::Receiver<Reader>>>,
+    timeout: Duration,
+) {
     let mut waiting = waiting.lock().await;
     let mut readers = Vec::new();
     while gather(&mut waiting, &mut readers).await {
         let result = consensus.barrier(timeout).await.map_err(CoordError::from);
         for reader in readers.drain(..) {
             // The reader may have given up.
-            let _ = reader.answer.send(result.clone());
+            let _ = reader.send(result.clone());
         }
     }
 }
 
-/// Collects the readers that share the next barrier. False: the queue is closed.
-async fn gather(waiting: &mut mpsc::Receiver<Waiting>, readers: &mut Vec<Waiting>) -> bool {
-    if waiting.recv_many(readers, WAITING_MAX).await == 0 {
-        return false;
-    }
-    let until = Instant::now() + SOON;
-    let mut can_wait = readers.iter().all(|reader| reader.can_wait);
-    while can_wait && readers.len() < WAITING_MAX {
-        let Ok(Some(reader)) = timeout_at(until, waiting.recv()).await else {
-            break;
-        };
-        can_wait = reader.can_wait;
-        readers.push(reader);
+/// Collects the readers that share the next barrier. False: the queues are closed.
+async fn gather(waiting: &mut Queues<mpsc::Receiver<Reader>>, readers: &mut Vec<Reader>) -> bool {
+    let Queues { now, soon } = waiting;
+    tokio::select! {
+        biased;
+        Some(reader) = now.recv() => readers.push(reader),
+        Some(reader) = soon.recv() => {
+            readers.push(reader);
+            readers.extend(timeout(SOON, now.recv()).await.ok().flatten());
+        }
+        else => return false,
     }
     // Calls that have already arrived join the queue first.
     tokio::task::yield_now().await;
-    while readers.len() < WAITING_MAX
-        && let Ok(reader) = waiting.try_recv()
-    {
-        readers.push(reader);
+    for queue in [now, soon] {
+        readers.extend(std::iter::from_fn(|| queue.try_recv().ok()).take(WAITING_MAX));
     }
     true
 }
 
 #[cfg(test)]
 mod tests {
+    use tokio::time::Instant;
+
     use super::*;
 
     /// How long readers are collected when one asks, and perhaps another a little later; and how many there are then.
     async fn gathered(first: bool, later: Option<bool>) -> (Duration, usize) {
-        let (queue, mut waiting) = mpsc::channel(2);
+        let (queues, mut waiting) = queues();
         let ask = |can_wait: bool| {
-            let answer = oneshot::channel().0;
-            assert!(queue.try_send(Waiting { answer, can_wait }).is_ok());
+            let queue = if can_wait { &queues.soon } else { &queues.now };
+            assert!(queue.try_send(oneshot::channel().0).is_ok());
         };
         ask(first);
         let started = Instant::now();

@@ -126,7 +126,17 @@ pub fn connect_lazy(address: &str, options: &ChannelOptions) -> Result<Channel, 
     Ok(lazy(endpoint(address, options)?, options))
 }
 
-/// The same for the calls of many callers: one that does not read its answer delays none of the others.
+/// Like [`connect_lazy`], but it sends pings only while requests are in flight. For a process with thousands of
+/// mostly idle connections.
+pub fn connect_lazy_without_idle_pings(
+    address: &str,
+    options: &ChannelOptions,
+) -> Result<Channel, ConnectError> {
+    let endpoint = endpoint(address, options)?.keep_alive_while_idle(false);
+    Ok(lazy(endpoint, options))
+}
+
+/// Like [`connect_lazy`], for the calls of many callers: one that does not read its answer delays none of the others.
 pub(crate) fn connect_shared(
     address: &str,
     options: &ChannelOptions,

@@ -1,11 +1,12 @@
 //! A handle through which request handlers access their connection.
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::task::{Context, Poll};
 
 use futures::task::AtomicWaker;
 use parking_lot::Mutex;
+use tokio::runtime::Handle;
 
 use crate::slots::ConnectionSlot;
 
@@ -20,6 +21,8 @@ struct Shared {
     streams: AtomicUsize,
     hung_up: AtomicBool,
     connection: AtomicWaker,
+    /// Where the connection is to be served, if not where it was accepted.
+    runtime: OnceLock<Handle>,
     /// None where connections are not counted.
     place: Option<ConnectionSlot>,
 }
@@ -47,6 +50,16 @@ impl ConnectionHandle {
     pub fn hang_up(&self) {
         self.0.hung_up.store(true, Ordering::Release);
         self.0.connection.wake();
+    }
+
+    /// Moves the connection and its later requests to another runtime. Only the first call has an effect.
+    pub fn move_to(&self, runtime: &Handle) {
+        self.0.runtime.get_or_init(|| runtime.clone());
+    }
+
+    /// The runtime given to [`move_to`](Self::move_to).
+    pub(crate) fn runtime(&self) -> Option<&Handle> {
+        self.0.runtime.get()
     }
 
     /// Ready once somebody has hung up.

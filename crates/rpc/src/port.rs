@@ -8,13 +8,14 @@
 mod tests;
 
 use std::convert::Infallible;
+use std::future::poll_fn;
 use std::pin::pin;
 use std::sync::{Arc, LazyLock};
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
 use futures::future::{BoxFuture, Either};
-use futures::{Stream, StreamExt};
+use futures::{FutureExt, Stream, StreamExt};
 use http::{HeaderMap, HeaderName, HeaderValue, Request, Response, StatusCode, header};
 use http_body_util::BodyExt;
 use hyper::server::conn::http1;
@@ -24,12 +25,13 @@ use quorate_http2::{BodyError, Settings};
 pub use quorate_http2::{Express, Reply, WholeRequest, WholeResponse};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
-use tokio_util::task::TaskTracker;
+use tokio_util::task::{AbortOnDropHandle, TaskTracker};
 use tonic::Status;
 use tonic::body::Body;
 use tonic::transport::server::Connected;
 use tower::{Layer, Service};
 
+use crate::connection_handle::ConnectionHandle;
 use crate::forward::parse_timeout;
 use crate::json::etcd::gateway_error;
 use crate::refusal::is_grpc;
@@ -74,12 +76,26 @@ pub async fn serve_port<S>(
             };
             let (service, settings) = (service.clone(), settings.clone());
             let (express, closed) = (express.clone(), closed.clone());
+            let line = connection.line().clone();
             let serving = serve_connection(connection, service, settings, express, closed);
-            open.spawn(quorate_runtime::tasks::run_once("connection", serving));
+            let serving = quorate_runtime::tasks::run_once("connection", serving);
+            open.spawn(run_movable(line, serving.map(drop).boxed()));
         }
     }
     open.close();
     open.wait().await;
+}
+
+/// Runs a connection to its end: here, and after [`ConnectionHandle::move_to`] in that runtime.
+async fn run_movable(line: ConnectionHandle, mut serving: BoxFuture<'static, ()>) {
+    let here = poll_fn(|cx| match line.runtime() {
+        Some(runtime) => Poll::Ready(Some(runtime)),
+        None => serving.poll_unpin(cx).map(|()| None),
+    });
+    if let Some(runtime) = here.await {
+        // It fails only if that runtime shuts down, which closes the connection.
+        let _ = AbortOnDropHandle::new(runtime.spawn(serving)).await;
+    }
 }
 
 async fn serve_connection<S>(
@@ -115,7 +131,8 @@ async fn serve_connection<S>(
         let served = quorate_http2::serve(connection, service, settings, express, closing).await;
         served.map_err(|error| error.to_string())
     } else {
-        let served = serve_http1(connection, service, closed).await;
+        // Boxed, so that thousands of HTTP/2 connections do not reserve memory for it.
+        let served = Box::pin(serve_http1(connection, service, closed)).await;
         served.map_err(|error| error.to_string())
     };
     if let Err(error) = ended {

@@ -36,6 +36,7 @@ use crate::etcd::EtcdShared;
 use crate::history::History;
 use crate::monitor::{Condition, HealthReport};
 use crate::own_reads::OwnReads;
+use crate::threads::Handles;
 
 /// Time between two checks for a leader that has fallen silent or answers again.
 const LOOK: Duration = Duration::from_millis(20);
@@ -62,9 +63,7 @@ pub struct Host {
     changing_members: Mutex<()>,
     /// Held while a replica joins: the feature level must not rise past what it supports.
     feature_level: Mutex<()>,
-    /// The threads of Raft, and those of calls.
-    raft: Handle,
-    calls: Handle,
+    threads: Handles,
     files: FileBudget,
     etcd: Opaque<EtcdShared>,
     own_reads: OwnReads,
@@ -74,10 +73,10 @@ pub struct Host {
 }
 
 impl Host {
-    /// Opens the folder. Raft will run in the current runtime, and calls in that of `calls`.
+    /// Opens the data directory.
     pub(super) fn open(
         settings: Arc<Running>,
-        calls: Handle,
+        threads: Handles,
         files: FileBudget,
     ) -> Result<Arc<Self>, ServerError> {
         let config = settings.config();
@@ -98,8 +97,7 @@ impl Host {
             changing: Mutex::new(()),
             changing_members: Mutex::new(()),
             feature_level: Mutex::new(()),
-            raft: Handle::current(),
-            calls,
+            threads,
             files,
             etcd: Opaque::new(EtcdShared::default()),
             own_reads: OwnReads::default(),
@@ -114,7 +112,7 @@ impl Host {
     pub(super) async fn start_member(self: &Arc<Self>) -> Result<(), ServerError> {
         // Raft stays in the runtime in which it is started, and a client's call may have led here.
         let host = self.clone();
-        let starting = self.raft.spawn(async move { host.start_replica().await });
+        let starting = self.raft().spawn(async move { host.start_replica().await });
         let started = starting.await;
         started.unwrap_or_else(|error| Err(ServerError::Stopped(error.to_string())))
     }
@@ -134,7 +132,7 @@ impl Host {
             identity,
             &self.security,
             self.alarms.clone(),
-            &self.calls,
+            &self.threads,
             self.files.tables,
         )
         .await?;
@@ -149,12 +147,17 @@ impl Host {
 
     /// The threads of Raft.
     pub(super) fn raft(&self) -> &Handle {
-        &self.raft
+        &self.threads.raft
     }
 
     /// The threads of calls.
     pub(super) fn calls(&self) -> &Handle {
-        &self.calls
+        &self.threads.calls
+    }
+
+    /// All runtimes.
+    pub(super) fn threads(&self) -> &Handles {
+        &self.threads
     }
 
     /// How the open files are divided up.

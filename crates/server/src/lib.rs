@@ -151,7 +151,7 @@ async fn serve(
 ) -> Result<(), ServerError> {
     let settings = Arc::new(settings);
     let folder = settings.config().data_dir;
-    let (listening, _calls, host) = loop {
+    let (listening, _runtimes, host) = loop {
         let left = monitor::room_left(&folder);
         match open(&settings).await {
             // A service manager would soon give up restarting this process.
@@ -184,7 +184,7 @@ async fn serve(
         never = run_restarting("certificates", certificates) => match never {},
         never = run_restarting("settings", || reload::watch(&host, &hangups, &renewed)) => match never {},
         never = run_restarting("bootstrap", || bootstrap::initial::run(&host)) => match never {},
-        never = threads::sample_delays(host.raft(), host.calls()) => match never {},
+        never = host.threads().sample_delays() => match never {},
         reason = monitor::run(&host) => Err(ServerError::OutOfService(reason)),
         reason = quorate_runtime::tasks::wait_for_lost_task() => Err(ServerError::Stopped(reason)),
         ended = &mut sockets => Err(ServerError::Stopped(match ended {
@@ -209,14 +209,14 @@ async fn serve(
 /// Binds the ports, and starts the member that the folder belongs to.
 async fn open(
     settings: &Arc<Running>,
-) -> Result<(BoundPorts, threads::Calls, Arc<Host>), ServerError> {
+) -> Result<(BoundPorts, threads::Runtimes, Arc<Host>), ServerError> {
     let config = settings.config();
     let files = files::FileBudget::take(&config);
     let listening = BoundPorts::bind(&config).await?;
-    let calls = threads::Calls::start().map_err(ServerError::Threads)?;
-    let host = Host::open(settings.clone(), calls.handle(), files)?;
+    let runtimes = threads::Runtimes::start().map_err(ServerError::Threads)?;
+    let host = Host::open(settings.clone(), runtimes.handles(), files)?;
     host.start_member().await?;
-    Ok((listening, calls, host))
+    Ok((listening, runtimes, host))
 }
 
 /// Waits until this replica is to stop, and until the others can go on without it.

@@ -35,7 +35,7 @@ use tonic::codec::CompressionEncoding;
 use tonic::service::{InterceptorLayer, Routes};
 use tonic_health::server::HealthReporter;
 use tower::ServiceBuilder;
-use tower::util::{BoxCloneService, MapResponseLayer};
+use tower::util::{BoxCloneService, MapRequestLayer, MapResponseLayer};
 
 use super::ServerError;
 use super::audit::AuditTrail;
@@ -231,7 +231,12 @@ fn client_service(
     let budget = &shared.budget;
     let small = etcd::ForwardedSmallCalls::new(host.clone(), services);
     let relay = RelayLayer::new(closed.clone(), budget.clone()).with_direct(Arc::new(small));
+    let placing = host.clone();
     let service = ServiceBuilder::new()
+        .layer(MapRequestLayer::new(move |request| {
+            placing.threads().place(&request);
+            request
+        }))
         .layer(AdmissionLayer::new(is_from_replica))
         .layer(BrowserLayer(host.clone()))
         .layer(relay)

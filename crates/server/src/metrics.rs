@@ -12,7 +12,7 @@ use quorate_runtime::metrics::{
 use crate::monitor::HealthReport;
 
 /// The runtimes of a replica, as metrics name them.
-pub(crate) const THREADS: [&str; 2] = ["raft", "requests"];
+pub(crate) const THREADS: [&str; 3] = ["raft", "requests", "background"];
 
 declare! {
     static METRICS;

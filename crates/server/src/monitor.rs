@@ -311,10 +311,11 @@ fn panicked() -> Option<(Alarm, String)> {
     (!tasks.is_empty()).then(|| (Alarm::Task, tasks.join("; ")))
 }
 
-/// Samples the sizes of key prefixes on the request runtime, because it reads every key.
+/// Samples the sizes of key prefixes in the background runtime, because it reads every key.
 async fn sample_key_usage(host: &Host, replica: &Replica) -> Infallible {
     let etcd = replica.coordinator().etcd().clone();
-    let sampling = host.calls().spawn(async move { etcd.sample_usage().await });
+    let background = &host.threads().background;
+    let sampling = background.spawn(async move { etcd.sample_usage().await });
     let Err(error) = AbortOnDropHandle::new(sampling).await;
     match error.try_into_panic() {
         Ok(panic) => std::panic::resume_unwind(panic),

@@ -5,25 +5,25 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use quorate_coord::Coordinator;
 use quorate_coord::alarm::Alarms;
 use quorate_coord::leader::Scope;
 use quorate_coord::milvus::GrpcRootCoord;
 use quorate_coord::outbound::GrpcDataNodes;
 use quorate_coord::outbound::objects::{Objects, StoredObjects};
+use quorate_coord::{Coordinator, CoordinatorParts};
 use quorate_raft_store::{DataDir, DataDirIdentity, LogMonitor, Member, Options};
 use quorate_replica::clock::MemberClocks;
 use quorate_replica::consensus::{Consensus, ConsensusParts};
 use quorate_replica::links::{GrpcLinks, PeerAddresses};
 use quorate_replica::machine::MetaMachine;
 use quorate_replica::transport::MemberNetwork;
-use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::ServerError;
 use super::monitor::{ReplicaHealth, find_lost_entries};
 use super::security::PortSecurity;
+use super::threads::Handles;
 use crate::config::Config;
 use crate::retired;
 
@@ -62,7 +62,7 @@ pub(super) struct Replica {
 }
 
 impl Replica {
-    /// Opens log and state, and starts Raft in the current runtime and the coordinator in that of `calls`. Each
+    /// Opens log and state, and starts Raft in the current runtime and the coordinator in the other `threads`. Each
     /// database may have `tables` tables open.
     pub(super) async fn start(
         config: &Config,
@@ -70,7 +70,7 @@ impl Replica {
         identity: DataDirIdentity,
         security: &PortSecurity,
         alarms: Arc<Alarms>,
-        calls: &Handle,
+        threads: &Handles,
         tables: usize,
     ) -> Result<Self, ServerError> {
         let machine = Arc::new(MetaMachine::new());
@@ -130,16 +130,17 @@ impl Replica {
             .clone()
             .filter(|_| config.listen_datacoord.is_none());
         let coordinator = {
-            let _calls = calls.enter();
-            Coordinator::start(
-                config.coordinator(),
+            let _calls = threads.calls.enter();
+            Coordinator::start(CoordinatorParts {
+                settings: config.coordinator(),
                 consensus,
-                clocks.clone(),
-                Arc::new(GrpcDataNodes::new(node_tls)),
-                Arc::new(GrpcRootCoord::default()),
+                clocks: clocks.clone(),
+                data_nodes: Arc::new(GrpcDataNodes::new(node_tls, threads.background.clone())),
+                root_coord: Arc::new(GrpcRootCoord::default()),
                 objects,
                 alarms,
-            )
+                background: threads.background.clone(),
+            })
         };
         tracing::info!(
             cluster = identity.cluster_id,

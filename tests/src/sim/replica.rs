@@ -350,15 +350,16 @@ impl Cluster {
             own: id,
             life: life.clone(),
         };
-        let coordinator = Coordinator::start(
-            self.config.coordinator(),
+        let coordinator = Coordinator::start(quorate_coord::CoordinatorParts {
+            settings: self.config.coordinator(),
             consensus,
             clocks,
-            Arc::new(data_nodes),
-            Arc::new(NoRootCoord),
-            Some(Arc::new(objects)),
-            Arc::default(),
-        );
+            data_nodes: Arc::new(data_nodes),
+            root_coord: Arc::new(NoRootCoord),
+            objects: Some(Arc::new(objects)),
+            alarms: Arc::default(),
+            background: tokio::runtime::Handle::current(),
+        });
         if let Some(files) = self.bucket.clone() {
             let bucket = SimBucket {
                 files,

@@ -175,30 +175,40 @@ impl Scope {
         });
     }
 
-    /// Whether any data node can be given work. This goes through all of them.
+    /// Whether any data node can be given work.
     pub fn has_live_nodes(&self) -> bool {
-        !self.live_nodes(self.node_lease).is_empty()
+        self.has_live_nodes_within(self.node_lease)
+    }
+
+    /// Whether [`live_nodes`](Self::live_nodes) has any. Usually the first data node settles that.
+    pub(crate) fn has_live_nodes_within(&self, lease: Duration) -> bool {
+        let first = self.reachable_nodes(lease, 1);
+        let takes_work = |id: &DataNodeId| {
+            let state = self.consensus.store().machine().read_again();
+            state.takes_work(*id)
+        };
+        first.iter().any(takes_work) || !self.live_nodes(lease).is_empty()
     }
 
     /// Data nodes that can be given work: their lease, which lasts for `lease`, still runs, they can be called, and
     /// they are not drained.
     pub fn live_nodes(&self, lease: Duration) -> Vec<DataNodeId> {
-        let mut live: Vec<DataNodeId> = {
-            let unreachable = self.unreachable.lock();
-            let leases = self.leases.lock();
-            let now = self.lease_clock.now();
-            leases
-                .iter()
-                .filter(|(id, node)| {
-                    let age = now.saturating_duration_since(node.renewed);
-                    age < lease && !unreachable.contains_key(id)
-                })
-                .map(|(id, _)| *id)
-                .collect()
-        };
+        let mut live = self.reachable_nodes(lease, usize::MAX);
         let state = self.consensus.store().machine().read_again();
         live.retain(|id| state.takes_work(*id));
         live
+    }
+
+    /// Up to `limit` data nodes whose lease still runs, and that can be called.
+    fn reachable_nodes(&self, lease: Duration, limit: usize) -> Vec<DataNodeId> {
+        let unreachable = self.unreachable.lock();
+        let leases = self.leases.lock();
+        let now = self.lease_clock.now();
+        let reachable = leases.iter().filter(|(id, node)| {
+            let age = now.saturating_duration_since(node.renewed);
+            age < lease && !unreachable.contains_key(id)
+        });
+        reachable.map(|(id, _)| *id).take(limit).collect()
     }
 }
 

@@ -181,8 +181,7 @@ fn all(state: &State) -> BTreeSet<Arc<str>> {
     known.chain(open).collect()
 }
 
-/// Leaves out the channels that have nothing to do. Most time ticks make nothing due, and handling a channel costs
-/// several times as much as this check.
+/// Leaves out the channels that have nothing to do. Handling a channel costs several times as much as this check.
 async fn due(
     coordinator: &Coordinator,
     scope: &Scope,
@@ -215,20 +214,28 @@ fn may_be_due(
         // A writer is being granted rows. `look` waits until that is done.
         return true;
     };
-    let state = coordinator.state();
-    grants.retain_growing(&state);
+    is_due(&coordinator.state(), &mut grants, scope, policy, channel)
+}
+
+/// Whether a channel has something to seal or flush. Forgets the grants of segments that take no more rows.
+pub(crate) fn is_due(
+    state: &State,
+    grants: &mut ChannelGrants,
+    scope: &Scope,
+    policy: &PlanPolicy,
+    channel: &str,
+) -> bool {
+    grants.retain_growing(state);
     let is_due = |segment: &Segment| {
         let has_work = match segment.state {
-            SegmentState::Growing => {
-                reason_to_seal(&state, segment, &grants, scope, policy).is_ok()
-            }
+            SegmentState::Growing => reason_to_seal(state, segment, grants, scope, policy).is_ok(),
             SegmentState::Sealed | SegmentState::Flushing => true,
             _ => false,
         };
         // This is asked last, because it looks up the collection and the channel.
         has_work && state.effective_state(segment) != SegmentState::Dropped
     };
-    is_behind_a_flush(&state, channel) || state.unflushed_on(channel).any(is_due)
+    is_behind_a_flush(state, channel) || state.unflushed_on(channel).any(is_due)
 }
 
 /// Does what is due on a channel.

@@ -7,7 +7,7 @@ use async_trait::async_trait;
 use parking_lot::Mutex;
 use prost::Message;
 use quorate_meta::pb::NodeRole;
-use quorate_rpc::channel::{ChannelOptions, connect_lazy};
+use quorate_rpc::channel::{ChannelOptions, connect_lazy_without_idle_pings};
 use quorate_rpc::client::describe;
 use quorate_rpc::proto::milvus::common::{self, MsgBase, MsgType, StateCode};
 use quorate_rpc::proto::milvus::data::data_node_client::DataNodeClient;
@@ -28,6 +28,7 @@ use quorate_rpc::proto::milvus::milvus::{
 };
 use quorate_rpc::status::{self, SESSION_KEY};
 use quorate_rpc::{ClientTls, MessageCodec};
+use tokio::runtime::Handle;
 use tonic::codegen::http::uri::PathAndQuery;
 use tonic::transport::Channel;
 
@@ -43,13 +44,16 @@ pub struct GrpcDataNodes {
     /// The certificate to show to data nodes whose port has TLS, and the authorities to trust.
     tls: Option<ClientTls>,
     channels: Mutex<BTreeMap<String, Channel>>,
+    runtime: Handle,
 }
 
 impl GrpcDataNodes {
-    /// Data nodes whose port has TLS are called with the certificate and the authorities of `tls`.
-    pub fn new(tls: Option<ClientTls>) -> Self {
+    /// Data nodes whose port has TLS are called with the certificate and the authorities of `tls`. The
+    /// connections run in `runtime`.
+    pub fn new(tls: Option<ClientTls>, runtime: Handle) -> Self {
         Self {
             tls,
+            runtime,
             channels: Mutex::default(),
         }
     }
@@ -76,9 +80,10 @@ impl GrpcDataNodes {
         if let Some(channel) = channels.get(address) {
             return Ok(channel.clone());
         }
-        let opened = self
-            .options(address)
-            .and_then(|(options, host)| connect_lazy(host, &options).map_err(|e| e.to_string()));
+        let _entered = self.runtime.enter();
+        let opened = self.options(address).and_then(|(options, host)| {
+            connect_lazy_without_idle_pings(host, &options).map_err(|error| error.to_string())
+        });
         let channel = opened.map_err(|problem| NodeError {
             address: address.to_owned(),
             problem,

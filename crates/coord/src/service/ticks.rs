@@ -11,6 +11,7 @@ use super::info::check_id_count;
 use super::{POSITIONS_MAX, at_most, source_of, taken_but};
 use crate::coordinator::Coordinator;
 use crate::error::Result;
+use crate::loops::is_due;
 
 impl Coordinator {
     /// Takes in time ticks of channels, with the row counts of their segments. They are volatile: the next tick makes
@@ -27,6 +28,7 @@ impl Coordinator {
         check_id_count(segments.sum())?;
         let scope = self.scope()?;
         let now = scope.clock.stamp();
+        let policy = &self.settings().policy.plan;
         // A wrong tick does not hold up the others.
         let mut refused = None;
         for tick in &request.msgs {
@@ -46,10 +48,21 @@ impl Coordinator {
             }
             let rows = self.believed_rows(tick, &mut refused);
             let grants = scope.grants.channel(&tick.channel_name);
-            grants.lock().await.tick(Ts(tick.timestamp), rows);
-            scope.ticked.mark(&tick.channel_name);
+            let mut grants = grants.lock().await;
+            grants.tick(Ts(tick.timestamp), rows);
+            // Most ticks make nothing due. Checking here, with the rows in the CPU's cache, lets the loop sleep.
+            if is_due(
+                &self.state(),
+                &mut grants,
+                &scope,
+                policy,
+                &tick.channel_name,
+            ) {
+                drop(grants);
+                scope.ticked.mark(&tick.channel_name);
+                scope.ticked.wake();
+            }
         }
-        scope.ticked.wake();
         scope.confirm_soon().await?;
         taken_but(refused)
     }

@@ -6,12 +6,11 @@
 mod tell;
 
 use std::convert::Infallible;
-use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use futures::stream::FuturesUnordered;
+use futures::stream::{once, select_all};
 use futures::{Stream, StreamExt};
 use quorate_etcd::api::watch_request::RequestUnion;
 use quorate_etcd::api::{ResponseHeader, WatchCreateRequest, WatchRequest, WatchResponse};
@@ -19,6 +18,7 @@ use quorate_etcd::{EtcdRefusal, KeyBounds};
 use quorate_replica::machine::events::{EventFollower, EventHub, WatchKeys, WatchMemoryExceeded};
 use quorate_rpc::WatchShare;
 use tokio::time::{Instant, MissedTickBehavior, interval_at};
+use tokio_stream::wrappers::IntervalStream;
 use tonic::Status;
 
 use super::EventSource;
@@ -37,6 +37,13 @@ const NOT_PERMITTED: &str =
     "rpc error: code = PermissionDenied desc = etcdserver: permission denied";
 const EMPTY_RANGE: &str = "mvcc: watcher range is empty";
 const DUPLICATE_ID: &str = "mvcc: duplicate watch ID provided on the WatchStream";
+
+/// What a stream reacts to, besides events.
+enum Input {
+    Requests(Vec<Result<WatchRequest, Status>>),
+    ProgressDue,
+    Closed(Status),
+}
 
 /// Serves the watches of one caller.
 pub(super) struct WatchStream<H, C, R> {
@@ -106,12 +113,17 @@ where
         requests: impl Stream<Item = Result<WatchRequest, Status>> + Send,
         progress_interval: Duration,
     ) -> Step<Infallible> {
-        let mut requests = pin!(requests.ready_chunks(TOGETHER));
-        let mut is_asking = true;
         let mut pulse = interval_at(Instant::now() + progress_interval, progress_interval);
         pulse.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        // Made once, and polled only when it was woken: each poll takes two locks.
-        let mut closed = FuturesUnordered::from_iter([self.outgoing.wait_closed()]);
+        // `select_all` polls only what was woken, so an event does not poll the request body and its layers. When the
+        // requests end, the caller still reads.
+        let mut inputs = select_all([
+            requests.ready_chunks(TOGETHER).map(Input::Requests).boxed(),
+            IntervalStream::new(pulse)
+                .map(|_| Input::ProgressDue)
+                .boxed(),
+            once(self.outgoing.wait_closed()).map(Input::Closed).boxed(),
+        ]);
         loop {
             self.send_events().await?;
             self.send_history().await?;
@@ -121,15 +133,13 @@ where
             self.outgoing.status.set_history_at(first_unsynced);
             let is_behind = first_unsynced.is_some();
             tokio::select! {
-                asked = requests.next(), if is_asking => match asked {
-                    Some(asked) => self.take(asked).await?,
-                    // The caller still reads.
-                    None => is_asking = false,
+                Some(input) = inputs.next() => match input {
+                    Input::Requests(requests) => self.take(requests).await?,
+                    Input::ProgressDue => self.send_progress_notify().await?,
+                    Input::Closed(status) => return Err(status),
                 },
                 () = self.follower.wait_news(), if !is_behind => {}
                 () = std::future::ready(()), if is_behind => {}
-                _ = pulse.tick() => self.send_progress_notify().await?,
-                Some(status) = closed.next() => return Err(status),
             }
         }
     }

@@ -2,7 +2,7 @@
 //!
 //! openraft sends each new commit index to every follower immediately, which adds 50% more messages for a single entry.
 //! Requests that the leader serves do not wait for those messages, because it responds from its own applied state. A
-//! follower read directly after a write may have to wait for one.
+//! follower's reads and watchers do wait, so the index is held back only while entries follow each other closely.
 
 use std::time::Duration;
 
@@ -22,20 +22,23 @@ pub(super) fn with_entries<S>(requests: S) -> impl Stream<Item = Request>
 where
     S: Stream<Item = Request> + Unpin,
 {
-    stream::unfold(
-        (requests.fuse(), true),
-        |(mut requests, is_first)| async move {
-            let mut request = requests.next().await?;
-            let until = Instant::now() + HELD_BACK;
-            while !is_first && request.entries.is_empty() {
-                match timeout_at(until, requests.next()).await {
-                    Ok(Some(next)) => request = next,
-                    Ok(None) | Err(_) => break,
-                }
+    // `alone_at`: when the last commit index was ready, if no entries followed it in time.
+    let start = (requests.fuse(), true, None::<Instant>);
+    stream::unfold(start, |(mut requests, is_first, mut alone_at)| async move {
+        let mut request = requests.next().await?;
+        let ready_at = Instant::now();
+        while !is_first && alone_at.is_none() && request.entries.is_empty() {
+            match timeout_at(ready_at + HELD_BACK, requests.next()).await {
+                Ok(Some(next)) => request = next,
+                Ok(None) | Err(_) => break,
             }
-            Some((request, (requests, false)))
-        },
-    )
+        }
+        alone_at = match request.entries.is_empty() && !is_first {
+            true => Some(ready_at),
+            false => alone_at.filter(|at| ready_at >= *at + HELD_BACK),
+        };
+        Some((request, (requests, false, alone_at)))
+    })
 }
 
 #[cfg(test)]
@@ -71,10 +74,22 @@ mod tests {
         assert_eq!(sent.next().await, Some((10, 0)));
         assert!(since.elapsed() >= HELD_BACK);
 
+        // Writes are rare now, so waiting would only delay the follower's watchers.
+        let append = |last| send.unbounded_send(request(Some(last), Some(last + 1)));
+        append(10).unwrap();
+        assert_eq!(sent.next().now_or_never(), Some(Some((10, 1))));
+        commit(11);
+        assert_eq!(sent.next().now_or_never(), Some(Some((11, 0))));
+
+        // They follow each other closely again.
+        append(11).unwrap();
+        assert_eq!(sent.next().now_or_never(), Some(Some((11, 1))));
+        commit(12);
+        assert_eq!(sent.next().now_or_never(), None);
+
         // Nothing is kept back at the end.
-        commit(10);
         drop(send);
-        assert_eq!(sent.next().now_or_never(), Some(Some((10, 0))));
+        assert_eq!(sent.next().now_or_never(), Some(Some((12, 0))));
         assert_eq!(sent.next().await, None);
     }
 }

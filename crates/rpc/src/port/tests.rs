@@ -131,3 +131,60 @@ fn a_whole_answer_has_a_message_or_a_refusal() {
     assert_eq!(refusal.code(), Code::NotFound);
     assert!(refusal.message().len() < 5000);
 }
+
+#[tokio::test]
+async fn a_moved_connection_is_served_while_the_runtime_that_accepted_it_is_blocked() {
+    let start = |name: &str| {
+        let mut runtime = tokio::runtime::Builder::new_multi_thread();
+        let runtime = runtime.worker_threads(1).thread_name(name).enable_all();
+        runtime.build().unwrap()
+    };
+    let (first, second) = (start("first"), start("second"));
+    let target = second.handle().clone();
+    let service = service_fn(move |request: Request<Body>| {
+        let caller = request.extensions().get::<Caller>().unwrap();
+        if request.uri().path() == "/move" {
+            caller.line.move_to(&target);
+        }
+        let thread = std::thread::current().name().unwrap().to_owned();
+        std::future::ready(Ok(Response::new(Body::new(thread))))
+    });
+    let listener = first.spawn(TcpListener::bind("127.0.0.1:0"));
+    let listener = listener.await.unwrap().unwrap();
+    let address = listener.local_addr().unwrap().to_string();
+    let closed = CancellationToken::new();
+    let closing = closed.clone();
+    let served = first.spawn(async move {
+        let callers = incoming_within(listener, None, "test", ConnectionSlots::new(10, "full"));
+        let callers = callers.filter_map(|caller| std::future::ready(caller.ok()));
+        let settings = server_settings(&ChannelOptions::default());
+        serve_port(callers, service, settings, None, closing).await;
+    });
+    let thread_of = async |client: &mut h2::client::SendRequest<Bytes>, path: &str| {
+        let request = Request::get(format!("http://there{path}")).body(());
+        let (response, _) = client.send_request(request.unwrap(), true).unwrap();
+        let response = timeout(std::time::Duration::from_secs(30), response).await;
+        let mut body = response.unwrap().unwrap().into_body();
+        body.data().await.unwrap().unwrap()
+    };
+    let (mut moved, mut other) = (http2(&address).await, http2(&address).await);
+    assert_eq!(thread_of(&mut moved, "/move").await, "first");
+    assert_eq!(thread_of(&mut moved, "/").await, "second");
+    assert_eq!(thread_of(&mut other, "/").await, "first");
+
+    let (blocked, is_blocked) = tokio::sync::oneshot::channel();
+    let (release, released) = std::sync::mpsc::channel::<()>();
+    first.spawn(async move {
+        blocked.send(()).unwrap();
+        released.recv().unwrap_err();
+    });
+    is_blocked.await.unwrap();
+    assert_eq!(thread_of(&mut moved, "/").await, "second");
+    drop(release);
+
+    // The port still closes it.
+    closed.cancel();
+    served.await.unwrap();
+    first.shutdown_background();
+    second.shutdown_background();
+}

@@ -116,6 +116,8 @@ pub struct ServerConnection {
     open_port: Option<OpenPort>,
     /// Another process holds the socket, too.
     is_lent: bool,
+    /// See [`follow_move`](Self::follow_move).
+    has_moved: bool,
 }
 
 impl ServerConnection {
@@ -129,6 +131,7 @@ impl ServerConnection {
             was_asked,
             open_port: None,
             is_lent: false,
+            has_moved: false,
         }
     }
 
@@ -173,6 +176,25 @@ impl ServerConnection {
         self.begun = Bytes::copy_from_slice(&begun[..length]);
         self.stay.note_received(&self.begun);
         Ok(begun == *PREFACE)
+    }
+
+    /// Registers the socket with the runtime to which the connection was [moved](ConnectionHandle::move_to). Otherwise
+    /// each request would still wake the runtime that accepted it, which is all that a failure here costs.
+    fn follow_move(&mut self) {
+        let Some(runtime) = self.line.runtime().filter(|_| !self.has_moved) else {
+            return;
+        };
+        self.has_moved = true;
+        let tcp = match &mut self.stream {
+            Either::Left(tcp) => tcp,
+            Either::Right(tls) => tls.get_mut().0,
+        };
+        let _entered = runtime.enter();
+        let duplicate = tcp.as_fd().try_clone_to_owned();
+        match duplicate.and_then(|socket| TcpStream::from_std(socket.into())) {
+            Ok(moved) => *tcp = moved,
+            Err(error) => tracing::debug!(%error, "failed to move a socket to another runtime"),
+        }
     }
 
     /// Fails once somebody has hung up.
@@ -330,10 +352,11 @@ fn reason(error: &io::Error) -> String {
 
 impl AsyncRead for ServerConnection {
     fn poll_read(
-        self: Pin<&mut Self>,
+        mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
+        self.follow_move();
         let Self {
             stream,
             begun,

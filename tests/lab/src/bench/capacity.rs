@@ -153,13 +153,7 @@ impl Report {
     /// The goals that were missed.
     pub fn missed(&self) -> Vec<&'static str> {
         let (goals, work) = (&self.goals, &self.work);
-        let is_fast = |ms: f64, goal: f64, probe: f64| {
-            ms <= goal || (probe > goal && ms <= work.probe_p99_ms * PROBE_FACTOR)
-        };
-        let reads = match self.echoes_per_s < goals.reads_per_s {
-            true => self.echoes_per_s / PROBE_FACTOR,
-            false => goals.reads_per_s,
-        };
+        let is_fast = |ms, goal, probe| meets_goal(ms, goal, probe, work.probe_p99_ms);
         let checks = [
             ("channel assignment", self.assigned_s <= goals.assigned_s),
             (
@@ -178,7 +172,7 @@ impl Report {
                 "AssignSegmentID P99",
                 is_fast(work.assign_p99_ms, goals.assign_p99_ms, work.probe_p99_ms),
             ),
-            ("GetSegmentInfo", self.reads_per_s >= reads),
+            ("GetSegmentInfo", self.reads_per_s >= goals.reads_per_s),
             ("memory", self.memory_mb <= goals.memory_mb),
             ("no failed request", self.failed == 0),
             ("one leader", self.one_leader),
@@ -186,6 +180,12 @@ impl Report {
         let missed = checks.into_iter().filter(|(_, is_met)| !is_met);
         missed.map(|(goal, _)| goal).collect()
     }
+}
+
+/// Whether a latency meets its goal. `probe` is the same percentile of the bare server: if that misses the goal too,
+/// a multiple of its P99 is the limit.
+fn meets_goal(ms: f64, goal: f64, probe: f64, probe_p99: f64) -> bool {
+    ms <= goal || (probe > goal && ms <= probe_p99 * PROBE_FACTOR)
 }
 
 /// CPU time that the leader needs.
@@ -271,10 +271,7 @@ async fn measure(cluster: &Cluster, options: &Options, tasks: &mut JoinSet<()>) 
     let ticks = fleet.counts.ticks.load(Ordering::Relaxed) - before;
     let ticks_per_s = ticks as f64 / time.as_secs_f64();
     quorate_runtime::stderr::tell!("measuring flushes, compactions and segment assignments …");
-    let bare = Apart::start(
-        "bare-server",
-        quorate_raft_store::lower_call_thread_priority,
-    )?;
+    let bare = Apart::start("bare-server")?;
     let bare_address = serve_bare(cluster, &fleet, client, &bare).await?;
     let work = work(cluster, &fleet, &bare_address, pid, time).await?;
     fleet.ticks.store(false, Ordering::Relaxed);
@@ -371,7 +368,7 @@ async fn work(
     time: Duration,
 ) -> Result<Work> {
     // Writers must not queue behind a thousand stubs.
-    let writers = Apart::start("writers", || ())?;
+    let writers = Apart::start("writers")?;
     let writing = write(cluster.endpoints(), bare.to_owned(), fleet.clone(), time);
     let writing = writers.handle().spawn(writing);
     fleet.fills.store(true, Ordering::Relaxed);
@@ -413,4 +410,17 @@ async fn reads(
     let echoes = echoing.iter().cycle().take(READERS).cloned().map(Echo);
     let echoes = callers::measure(echoes, &[], time).await?;
     Ok((reads.calls_per_s, echoes.calls_per_s))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_bare_server_excuses_a_latency_only_if_it_misses_the_goal_itself() {
+        assert!(meets_goal(20.0, 20.0, 7.0, 7.0));
+        assert!(!meets_goal(21.0, 20.0, 19.0, 19.0));
+        assert!(meets_goal(75.0, 20.0, 25.0, 25.0));
+        assert!(!meets_goal(76.0, 20.0, 25.0, 25.0));
+    }
 }

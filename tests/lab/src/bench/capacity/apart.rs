@@ -10,12 +10,10 @@ pub(super) struct Apart {
 }
 
 impl Apart {
-    /// `prepare` runs first on the thread.
-    pub(super) fn start(name: &str, prepare: fn()) -> Result<Self> {
+    pub(super) fn start(name: &str) -> Result<Self> {
         let runtime = Builder::new_multi_thread()
             .worker_threads(1)
             .thread_name(name)
-            .on_thread_start(prepare)
             .enable_all()
             .build()?;
         Ok(Self {

@@ -18,7 +18,7 @@ pub(super) fn may_plan(coordinator: &Coordinator, scope: &Scope) -> Result<(), I
     let policy = &coordinator.settings().policy;
     if !policy.compaction.enabled || !policy.compaction.auto {
         Err(IdleReason::Off)
-    } else if scope.live_nodes(policy.node_lease).is_empty() {
+    } else if !scope.has_live_nodes_within(policy.node_lease) {
         Err(IdleReason::NoNodes)
     } else if let Some(few) = scope.scarcity.shortage() {
         Err(IdleReason::TooFewNodes(few))

@@ -24,8 +24,8 @@ use crate::settings::EtcdSettings;
 
 /// Most ranges that are read at a time. Each read occupies a thread, and holds its whole answer in memory.
 pub const RANGES_MAX: usize = 16;
-/// How long a read waits for its turn.
-const TURN_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a read waits for its turn. A starting Milvus coordinator reads 32 pages at a time, and allows 10 s for each.
+const TURN_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Serves the requests of etcd's API, without their sockets.
 pub struct EtcdServer {

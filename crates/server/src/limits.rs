@@ -143,7 +143,7 @@ pub static LIMITS: &[Limit] = &[
     count(
         "concurrent etcd range reads per replica",
         RANGES_MAX as u64,
-        "others wait up to 5 s, then are rejected",
+        "others wait up to 10 s, then are rejected",
     ),
     setting(
         "memory for received requests and unsent responses",

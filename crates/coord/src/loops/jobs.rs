@@ -19,6 +19,7 @@ mod poll;
 
 use std::collections::BTreeMap;
 
+use futures::{Stream, StreamExt};
 use quorate_meta::{DataNodeId, text};
 use tokio::sync::Notify;
 use tokio::time::Instant;
@@ -76,6 +77,17 @@ async fn run<K: JobKind>(coordinator: &Coordinator, scope: &Scope, kind: K, wake
             return;
         }
     }
+}
+
+/// Lets the thread's other tasks run before each item. A round can have hundreds of jobs, and a flush must not wait
+/// for them at each of its steps.
+fn yielding<T>(items: impl IntoIterator<Item = T>) -> impl Stream<Item = T> {
+    futures::stream::iter(items).then(after_others)
+}
+
+async fn after_others<T>(item: T) -> T {
+    tokio::task::yield_now().await;
+    item
 }
 
 impl<L: JobLeader, K: JobKind> Jobs<L, K> {

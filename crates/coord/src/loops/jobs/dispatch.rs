@@ -6,7 +6,7 @@ use futures::StreamExt;
 use quorate_meta::plan::schedule::{self, NodeSlots};
 use quorate_meta::{DataNodeId, State};
 
-use super::{Given, JobKind, JobLeader, JobRefusal, Jobs, PARALLEL};
+use super::{Given, JobKind, JobLeader, JobRefusal, Jobs, PARALLEL, yielding};
 use crate::outbound::registered_endpoint;
 
 /// A job, and the data node that is to get it.
@@ -33,7 +33,7 @@ impl<L: JobLeader, K: JobKind> Jobs<L, K> {
     /// Gives as many jobs as data nodes have room for.
     pub(super) async fn dispatch(&mut self) {
         let jobs = &*self;
-        let given: Vec<Option<(i64, Given<K::Note>)>> = futures::stream::iter(jobs.choose())
+        let given: Vec<Option<(i64, Given<K::Note>)>> = yielding(jobs.choose())
             .map(|choice| jobs.hand_over(choice))
             .buffer_unordered(PARALLEL)
             .collect()

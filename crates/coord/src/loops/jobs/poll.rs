@@ -8,7 +8,7 @@ use futures::StreamExt;
 use quorate_meta::model::node_label;
 use quorate_meta::{DataNodeId, RejectReason};
 
-use super::{JobKind, JobLeader, JobRefusal, JobStanding, Jobs, PARALLEL, TIMED_OUT};
+use super::{JobKind, JobLeader, JobRefusal, JobStanding, Jobs, PARALLEL, TIMED_OUT, yielding};
 use crate::error::CoordError;
 use crate::metrics;
 use crate::outbound::{NodeError, registered_endpoint};
@@ -29,13 +29,13 @@ impl<L: JobLeader, K: JobKind> Jobs<L, K> {
     /// Asks data nodes for the state of their jobs, and ends or takes back those that should not go on.
     pub(super) async fn poll_data_nodes(&mut self) {
         let jobs = &*self;
-        let told: Vec<Vec<Told<K>>> = futures::stream::iter(jobs.under_way())
+        let told: Vec<Vec<Told<K>>> = yielding(jobs.under_way())
             .map(|(address, rows)| jobs.ask_node(address, rows))
             .buffer_unordered(PARALLEL)
             .collect()
             .await;
         // What is proposed together shares log entries.
-        futures::stream::iter(told.into_iter().flatten())
+        yielding(told.into_iter().flatten())
             .for_each_concurrent(FOLLOWED, |(row, told)| async move {
                 jobs.follow(&row, told).await;
             })
@@ -205,7 +205,7 @@ impl<L: JobLeader, K: JobKind> Jobs<L, K> {
     async fn dismiss(&mut self) {
         let over = self.let_go();
         let kind = &self.kind;
-        futures::stream::iter(over)
+        yielding(over)
             .for_each_concurrent(PARALLEL, |(address, ids)| async move {
                 if let Err(error) = kind.drop_on_node(&address, ids).await {
                     tracing::debug!(%error, "failed to notify data node of finished {} jobs", K::NAME);

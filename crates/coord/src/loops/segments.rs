@@ -69,14 +69,25 @@ impl Memory {
         }
     }
 
-    /// Starts a call to a data node, without waiting for it. The calls end with the epoch.
-    fn call(&self, scope: &Arc<Scope>, call: impl Future<Output = ()> + Send + 'static) {
+    /// Starts a call to a data node, without waiting for it. The calls end with the epoch. `is_confirmed`: a command
+    /// of this leader was just applied, so a call that need not queue needs no other confirmation by a quorum.
+    fn call(
+        &self,
+        scope: &Arc<Scope>,
+        is_confirmed: bool,
+        call: impl Future<Output = ()> + Send + 'static,
+    ) {
         let (places, scope) = (self.places.clone(), scope.clone());
         let call = async move {
+            let is_confirmed = is_confirmed && places.available_permits() > 0;
             let Ok(_place) = places.acquire().await else {
                 return;
             };
-            if scope.confirm().await.is_ok() {
+            let leads = match is_confirmed {
+                true => scope.check_lease(),
+                false => scope.confirm().await,
+            };
+            if leads.is_ok() {
                 call.await;
             }
         };
@@ -247,11 +258,11 @@ async fn look(
 ) {
     let finished = finish_flushes(coordinator, scope, &channel).await;
     let sealed = seal(coordinator, scope, &channel).await;
-    dispatch_segments(coordinator, scope, &channel, memory).await;
+    dispatch_segments(coordinator, scope, &channel, memory, sealed == Sealed::Some).await;
     dispatch_channel(coordinator, scope, &channel, memory);
     let is_awaited = is_awaited(&coordinator.state(), &channel);
     let mut noted = memory.noted.lock();
-    if !finished || !sealed {
+    if !finished || sealed == Sealed::Failed {
         noted.again.insert(channel.clone());
     }
     match is_awaited {
@@ -297,9 +308,17 @@ async fn finish_flushes(coordinator: &Coordinator, scope: &Scope, channel: &str)
     is_taken
 }
 
+/// The result of [`seal`].
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Sealed {
+    Nothing,
+    Some,
+    Failed,
+}
+
 /// Seals the full and old segments of a channel. Meanwhile they take no grants. The entry has their last expiry, so
-/// that every replica knows it. Returns whether the seals were accepted.
-async fn seal(coordinator: &Coordinator, scope: &Scope, channel: &str) -> bool {
+/// that every replica knows it.
+async fn seal(coordinator: &Coordinator, scope: &Scope, channel: &str) -> Sealed {
     let floor = {
         let state = coordinator.state();
         let segment = state.unflushed_on(channel).next();
@@ -308,7 +327,7 @@ async fn seal(coordinator: &Coordinator, scope: &Scope, channel: &str) -> bool {
     };
     let Ok(floor) = floor else {
         // The next time tick leads here again.
-        return true;
+        return Sealed::Nothing;
     };
     let mut grants = scope.grants.channel(channel).lock_owned().await;
     let policy = &coordinator.settings().policy.plan;
@@ -325,7 +344,7 @@ async fn seal(coordinator: &Coordinator, scope: &Scope, channel: &str) -> bool {
             .collect()
     };
     if seals.is_empty() {
-        return true;
+        return Sealed::Nothing;
     }
     let ids: Vec<SegmentId> = seals
         .iter()
@@ -344,7 +363,7 @@ async fn seal(coordinator: &Coordinator, scope: &Scope, channel: &str) -> bool {
             for reason in reasons {
                 metrics::sealed(reason, 1);
             }
-            true
+            Sealed::Some
         }
         Err(error) => {
             if matches!(error, CoordError::Unknown(_)) {
@@ -352,7 +371,7 @@ async fn seal(coordinator: &Coordinator, scope: &Scope, channel: &str) -> bool {
                 sealing.done();
             }
             tracing::info!(channel, %error, "failed to seal segments; will retry");
-            false
+            Sealed::Failed
         }
     }
 }
@@ -414,6 +433,7 @@ async fn dispatch_segments(
     scope: &Arc<Scope>,
     channel: &Arc<str>,
     memory: &Memory,
+    is_confirmed: bool,
 ) {
     let interval = coordinator.settings().policy.flush_interval;
     let grants = scope.grants.channel(channel);
@@ -457,7 +477,7 @@ async fn dispatch_segments(
     };
     let (nodes, own) = (coordinator.data_nodes().clone(), scope.clone());
     let (coordinator, channel) = (coordinator.clone(), channel.clone());
-    memory.call(scope, async move {
+    memory.call(scope, is_confirmed, async move {
         own.flushes.asked(collection, &segments);
         let flushed = nodes.flush_segments(&address, request, DISPATCH_TIMEOUT);
         if let Err(error) = flushed.await {
@@ -509,7 +529,7 @@ fn dispatch_channel(
     };
     let (nodes, own) = (coordinator.data_nodes().clone(), scope.clone());
     let (coordinator, channel) = (coordinator.clone(), channel.clone());
-    memory.call(scope, async move {
+    memory.call(scope, false, async move {
         let flushed = nodes.flush_channels(&address, request, DISPATCH_TIMEOUT);
         if let Err(error) = flushed.await {
             tracing::info!(%channel, %error, "failed to dispatch channel flush; will retry");

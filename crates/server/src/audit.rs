@@ -39,6 +39,8 @@ const END_TIMEOUT: Duration = Duration::from_secs(15);
 /// The same for a newly formed cluster: its replicas first have to find out that all of them support the audit
 /// trail.
 const FORMED_TIMEOUT: Duration = Duration::from_secs(60);
+/// How long the caller of `init` waits for that. After that, recording goes on without the caller.
+const FORMED_WAIT: Duration = Duration::from_secs(3);
 const PAUSE: Duration = Duration::from_millis(200);
 
 /// Who carries an action out.
@@ -161,19 +163,20 @@ impl Host {
     }
 
     /// Records that the cluster was formed, as soon as there is a trail.
-    fn record_formed(self: &Arc<Self>, who: String, what: String) {
-        let host = self.clone();
-        tokio::spawn(quorate_runtime::tasks::run_once("audit", async move {
+    async fn record_formed(self: Arc<Self>, who: String, what: String) {
+        let recording = tokio::spawn(quorate_runtime::tasks::run_once("audit", async move {
             let request = RecordRequest {
                 who,
                 what,
                 ..Default::default()
             };
             let until = Instant::now() + FORMED_TIMEOUT;
-            if let Some(number) = host.tell_until(until, request).await {
-                host.tell_end(number, "done".to_owned()).await;
+            if let Some(number) = self.tell_until(until, request).await {
+                self.tell_end(number, "done".to_owned()).await;
             }
         }));
+        // The task continues after the timeout.
+        let _ = timeout(FORMED_WAIT, recording).await;
     }
 
     async fn tell_until(&self, until: Instant, request: RecordRequest) -> Option<u64> {
@@ -266,12 +269,12 @@ impl Auditor for AuditTrail {
         Box::pin(async move {
             let record_outcome: RecordOutcome = match what {
                 None => Box::new(|_| async {}.boxed()),
-                Some(what) if is_init => Box::new(move |response: Result<&dyn Any, &Status>| {
-                    if response.is_ok() {
-                        host.record_formed(caller.name, what);
-                    }
-                    async {}.boxed()
-                }),
+                Some(what) if is_init => {
+                    Box::new(move |response: Result<&dyn Any, &Status>| match response {
+                        Ok(_) => host.record_formed(caller.name, what).boxed(),
+                        Err(_) => async {}.boxed(),
+                    })
+                }
                 Some(what) => {
                     let recorded = host.record(duty, &caller.name, &what).await?;
                     Box::new(|response| recorded.end(action::outcome(response)).boxed())

@@ -41,13 +41,16 @@ async fn goes_out_of_service(cluster: &mut Cluster, replica: usize, says: &[&str
     }
 }
 
-/// Applies an entry to the state in a folder that the cluster's log does not have.
-fn tamper(folder: &Path) {
+/// Applies an entry to the state in a folder that the cluster's log does not have. Returns false, and changes
+/// nothing, if the replica has not applied its whole log.
+fn tamper(folder: &Path) -> bool {
     let dir = DataDir::open(folder).unwrap();
     let (log, state) =
         quorate_raft_store::open(&dir, Arc::new(MetaMachine::new()), &Default::default()).unwrap();
     let last = log.state().last_log_id.unwrap();
-    assert_eq!(state.applied().log_id, Some(last));
+    if state.applied().log_id != Some(last) {
+        return false;
+    }
     let put = Command::PutAnnotation(pb::PutAnnotation {
         key: "another history".to_owned(),
         ..Default::default()
@@ -55,17 +58,22 @@ fn tamper(folder: &Path) {
     let next = log_id(term_of(&last), last.index + 1);
     let entry = encode_entry(vec![unfenced(Ts::default(), put)]);
     apply_at_once(&state, [(next, entry)]).unwrap();
+    true
 }
 
 #[tokio::test]
 async fn a_replica_whose_state_differs_from_the_others_goes_out_of_service() {
     let mut cluster = Cluster::start(Options::new(3, 0)).await;
     let follower = cluster.follower().await;
-    // A follower learns that an entry is committed a moment after it gets the entry.
-    cluster.is_equal_everywhere().await;
-    cluster.kill_replica(follower).await;
-    tamper(&cluster.replica_folder(follower));
-    cluster.start_replica(follower);
+    // The leader may append an entry at any time, and a follower applies it a moment after it gets it.
+    until("the follower is killed with its log applied", async || {
+        cluster.is_equal_everywhere().await;
+        cluster.kill_replica(follower).await;
+        let is_tampered = tamper(&cluster.replica_folder(follower));
+        cluster.start_replica(follower);
+        is_tampered.then_some(())
+    })
+    .await;
     write(&cluster, ENTRIES, b"1").await;
     goes_out_of_service(&mut cluster, follower, &[DIFFERS]).await;
     // The others are the majority and go on.

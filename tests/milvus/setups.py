@@ -88,7 +88,7 @@ SETUPS = {
         Etcd,
         CLUSTER_AND_DATACOORDS,
         False,
-        {"dataCoord.enableActiveStandby": True},
+        {**FOLLOW, **SHORT_SESSIONS},
     ),
 }
 # A name with this suffix has its files in a bucket.

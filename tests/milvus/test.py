@@ -8,6 +8,7 @@ import argparse
 import itertools
 import json
 import logging
+import math
 import os
 import sys
 
@@ -47,8 +48,8 @@ FROZEN = 5
 FAULTS = {"standalone": of_leader(FROZEN), "cluster": [*of_leader(FROZEN), OF_DATA_NODE]}
 # The longest time between two inserts with Quorate as the DataCoord, in seconds.
 GAP = 3
-# Seconds for which Milvus's own DataCoords are watched. The standby needs some 40 s.
-TAKEOVER = 70
+# Seconds for which Milvus's own DataCoords are watched. The standby waits until the active one's session has expired.
+TAKEOVER = 50
 
 
 def compare(_, milvus):
@@ -92,10 +93,13 @@ def break_stores(options, folder):
 
 
 def break_datacoords(names, options, folder):
-    """The leader that is the DataCoord, and once the active one of Milvus's own DataCoords."""
+    """The leader that is the DataCoord, and the active one of Milvus's own DataCoords as often as the leader is killed."""
     results = {name: break_under(name, options, folder, FAULTS[name], options.minutes * 60) for name in names}
     try:
-        results["datacoords"] = break_under("datacoords", options, folder, [OF_DATACOORD], TAKEOVER)
+        # A killed DataCoord is not started again, so each kill needs a new Milvus.
+        kills = math.ceil((options.minutes * 60 - OF_DATACOORD.second) / 60)
+        for kill in range(1, kills + 1):
+            results[f"datacoords-{kill}"] = break_under("datacoords", options, folder, [OF_DATACOORD], TAKEOVER)
     finally:
         print("gaps are times between two inserts, by what was done to the leader, or to the active DataCoord")
         show(results, "inserts")

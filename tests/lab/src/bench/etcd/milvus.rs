@@ -16,7 +16,7 @@ use quorate_rpc::proto::etcd::kv_client::KvClient;
 use quorate_rpc::proto::etcd::{PutRequest, RequestOp, TxnRequest, request_op};
 use serde::Serialize;
 use tokio::time::{Instant, MissedTickBehavior, sleep};
-use tonic::Code;
+use tonic::{Code, Status};
 
 use super::cluster::Etcd;
 use super::load::Target;
@@ -28,9 +28,12 @@ pub use listing::Listing;
 
 /// Segments in a transaction; etcd accepts 128 operations.
 const SEGMENTS_AT_ONCE: usize = 16;
-const WRITERS: usize = 32;
+/// With more, transactions wait longer than etcd's request timeout.
+const WRITERS: usize = 8;
 /// With millions of keys, some of etcd's requests time out.
-const FILL_ATTEMPTS: u32 = 10;
+const ATTEMPTS: u32 = 20;
+const RETRY_DELAY: Duration = Duration::from_secs(1);
+const MEMORY_INTERVAL: Duration = Duration::from_millis(50);
 /// Another client puts a key and reads it at this interval.
 const PROBE_INTERVAL: Duration = Duration::from_millis(5);
 const CALM: Duration = Duration::from_secs(10);
@@ -117,7 +120,7 @@ pub fn run(clusters: &Clusters, segments: u32) -> LocalBoxFuture<'_, Result<Repo
         let quorate = measure(&servers.target(), &binary, segments).await;
         servers.stop().await;
         let quorate = quorate?;
-        quorate_runtime::stderr::tell!("{quorate:.1?}\nfilling three etcd members …");
+        quorate_runtime::stderr::tell!("filling three etcd members …");
         let servers = Servers::Etcd(Etcd::start(&clusters.etcd, folder.path())?);
         let etcd = measure(&servers.target(), &binary, segments).await;
         servers.stop().await;
@@ -132,9 +135,16 @@ pub fn run(clusters: &Clusters, segments: u32) -> LocalBoxFuture<'_, Result<Repo
 
 async fn measure(target: &Target, binary: &Path, segments: u32) -> Result<Side> {
     target.prepare(START_TIMEOUT).await?;
-    fill(target, segments).await?;
+    fill(target, segments).await.context("the fill failed")?;
     usage::rest(&target.pids).await?;
-    let listing = listing::measure(target, segments).await?;
+    quorate_runtime::stderr::tell!("listing …");
+    let listing = listing::measure(target, segments).await;
+    let listing = listing.context("the listing failed")?;
+    quorate_runtime::stderr::tell!(
+        "listed in {:.1} s with {:.0} MB; running the doctor …",
+        listing.seconds,
+        listing.memory_mb
+    );
     usage::rest(&target.pids).await?;
     let (calm_p99_ms, ()) = p99_during(target, sleep(CALM)).await?;
     let began = Instant::now();
@@ -166,19 +176,41 @@ async fn fill(target: &Target, segments: u32) -> Result<()> {
             success: puts.collect(),
             ..TxnRequest::default()
         };
-        let mut client = client.clone();
-        async move {
-            let mut attempts = 1..FILL_ATTEMPTS;
-            loop {
-                match client.txn(request.clone()).await {
-                    Err(error)
-                        if error.code() == Code::Unavailable && attempts.next().is_some() => {}
-                    written => return written.map(drop),
-                }
-            }
-        }
+        let client = &client;
+        retried(move || {
+            let (mut client, request) = (client.clone(), request.clone());
+            async move { client.txn(request).await.map(drop) }
+        })
     });
     Ok(writes.buffer_unordered(WRITERS).try_collect().await?)
+}
+
+/// Repeats a request that timed out in the server.
+async fn retried<T, F>(request: impl Fn() -> F) -> Result<T, Status>
+where
+    F: Future<Output = Result<T, Status>>,
+{
+    for _ in 1..ATTEMPTS {
+        match request().await {
+            Err(error) if error.code() == Code::Unavailable => sleep(RETRY_DELAY).await,
+            result => return result,
+        }
+    }
+    request().await
+}
+
+/// The peak resident memory of the largest of these processes while some work runs, in bytes, and its result.
+async fn peak_memory_during<T>(pids: &[u32], work: impl Future<Output = T>) -> (u64, T) {
+    let mut work = std::pin::pin!(work);
+    let mut peak = 0;
+    loop {
+        // A process that has exited has no memory, and the work reports why.
+        peak = peak.max(usage::memory(pids).unwrap_or(0));
+        tokio::select! {
+            result = &mut work => return (peak, result),
+            () = sleep(MEMORY_INTERVAL) => {}
+        }
+    }
 }
 
 /// The P99 latency of puts and reads at all members in turn while some work runs, and its result.
@@ -188,12 +220,12 @@ async fn p99_during<T>(target: &Target, work: impl Future<Output = T>) -> Result
     let probing = async {
         let mut ticks = tokio::time::interval(PROBE_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        for mut member in members.into_iter().cycle() {
+        for member in members.into_iter().cycle() {
             ticks.tick().await;
             let began = Instant::now();
-            member.put("probe".to_owned()).await?;
+            retried(|| async { member.clone().put("probe".to_owned()).await }).await?;
             let written = Instant::now();
-            member.get("probe".to_owned()).await?;
+            retried(|| async { member.clone().get("probe".to_owned()).await }).await?;
             latencies.record(written - began);
             latencies.record(written.elapsed());
         }
@@ -218,16 +250,9 @@ async fn doctor(target: &Target, binary: &Path, segments: u32) -> Result<u64> {
     ]);
     let child = command.stdout(Stdio::piped()).kill_on_drop(true).spawn()?;
     let pid = child.id().context("the doctor has ended")?;
-    let mut ended = std::pin::pin!(child.wait_with_output());
-    let mut peak = 0;
-    let output = loop {
-        tokio::select! {
-            output = &mut ended => break output?,
-            () = sleep(Duration::from_millis(50)) => peak = peak.max(usage::memory(&[pid]).unwrap_or(0)),
-        }
-    };
+    let (peak, output) = peak_memory_during(&[pid], child.wait_with_output()).await;
     let report: serde_json::Value =
-        serde_json::from_slice(&output.stdout).context("the doctor failed")?;
+        serde_json::from_slice(&output?.stdout).context("the doctor failed")?;
     ensure!(
         report["ok"] == true && report["milvus"][0]["live_segments"] == segments,
         "unexpected report: {report}"

@@ -4,23 +4,21 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use futures::stream::{self, StreamExt, TryStreamExt};
-use quorate_local_cluster::usage;
 use quorate_rpc::proto::etcd::RangeRequest;
 use quorate_rpc::proto::etcd::kv_client::KvClient;
 use quorate_rpc::proto::etcd::range_request::SortOrder;
 use serde::Serialize;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 use tonic::transport::Channel;
 
 use super::super::load::Target;
 use super::super::member::open;
-use super::layout;
+use super::{layout, peak_memory_during, retried};
 
 /// Milvus's `metastore.paginationSize`.
 const PAGE_KEYS: i64 = 100_000;
 /// Milvus's `metastore.readConcurrency`.
 const CONCURRENCY: usize = 32;
-const MEMORY_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The listing on one side.
 #[derive(Debug, Serialize)]
@@ -47,15 +45,8 @@ pub(super) async fn measure(target: &Target, segments: u32) -> Result<Listing> {
         .map(|(prefix, member)| async move { tokio::spawn(list(member, prefix)).await? })
         .buffer_unordered(CONCURRENCY)
         .try_collect::<Vec<_>>();
-    let mut listing = std::pin::pin!(listing);
-    let mut peak = 0;
-    let listed = loop {
-        peak = peak.max(usage::memory(&target.pids)?);
-        tokio::select! {
-            listed = &mut listing => break listed?,
-            () = sleep(MEMORY_INTERVAL) => {}
-        }
-    };
+    let (peak, listed) = peak_memory_during(&target.pids, listing).await;
+    let listed = listed?;
     let (keys, expected) = (
         listed.iter().map(|(keys, _)| keys).sum::<u64>(),
         u64::from(segments) * layout::KEYS,
@@ -70,7 +61,7 @@ pub(super) async fn measure(target: &Target, segments: u32) -> Result<Listing> {
 }
 
 /// Returns the number of keys under a prefix that ends with a slash, and the duration of the slowest page.
-async fn list(mut member: KvClient<Channel>, prefix: String) -> Result<(u64, Duration)> {
+async fn list(member: KvClient<Channel>, prefix: String) -> Result<(u64, Duration)> {
     let mut request = RangeRequest {
         range_end: format!("{}0", prefix.trim_end_matches('/')).into(),
         key: prefix.into(),
@@ -81,7 +72,9 @@ async fn list(mut member: KvClient<Channel>, prefix: String) -> Result<(u64, Dur
     let (mut keys, mut slowest) = (0, Duration::ZERO);
     loop {
         let began = Instant::now();
-        let page = member.range(request.clone()).await?.into_inner();
+        let page = retried(|| async { member.clone().range(request.clone()).await })
+            .await?
+            .into_inner();
         slowest = slowest.max(began.elapsed());
         keys += page.kvs.len() as u64;
         match page.kvs.last() {

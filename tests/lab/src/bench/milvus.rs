@@ -23,7 +23,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
 
 use super::median;
-use super::segments::BenchChannel;
+use super::segments::{BenchChannel, ROWS};
 use parts::{Parts, ROOT_PATH};
 
 const REPLICAS: usize = 3;
@@ -111,6 +111,8 @@ async fn fill_and_measure(options: &Options) -> Result<Report> {
     quorate_runtime::stderr::tell!("starting {REPLICAS} replicas …");
     let mut wanted = cluster::Options::new(REPLICAS, 0)
         .set("quorate.milvus.rootPath", ROOT_PATH)
+        // Milvus's default has no row limit, but the fill expects segments of this size.
+        .set("dataCoord.segment.maxRows", ROWS)
         .set("quorate.node.indexBuilds", BUILDS);
     // They would log every index build.
     let log = ("QUORATE_LOG".to_owned(), "warn".to_owned());

@@ -18,7 +18,16 @@ $(error PROFILE is dev or release, not "$(PROFILE)")
 endif
 QUORATE := $(BIN)/quorate
 XTASK   := $(BIN)/xtask
-LAB     := $(TARGET)/release/quorate-lab
+# Profile-guided optimization compiles quorate twice more, so by default only packages use it.
+PGO     ?= $(if $(filter dist dist-test,$(MAKECMDGOALS)),1,0)
+ifeq ($(PGO),1)
+OPTIMIZED := $(TARGET)/pgo
+else ifeq ($(PGO),0)
+OPTIMIZED := $(TARGET)/release
+else
+$(error PGO is 0 or 1, not "$(PGO)")
+endif
+LAB     := $(OPTIMIZED)/quorate-lab
 
 # The commit that `quorate version` shows. Builds without git must set it.
 BUILD_COMMIT := $(or $(BUILD_COMMIT),$(shell git describe --always --dirty --exclude '*' 2>/dev/null))
@@ -58,6 +67,7 @@ replica: setup ## compile quorate without the reference data node, ingest, searc
 # The same with soak and benchmarks, which have their own binary.
 lab: setup
 	scripts/release.sh --bin quorate --bin quorate-lab --bin quorate-s3
+	$(if $(filter 1,$(PGO)),scripts/pgo.sh $(TARGET))
 
 # quorate, built with PROFILE. Unless an optimized one is there, target/release/quorate links to it: the manual puts
 # that directory on the PATH.
@@ -79,8 +89,8 @@ milvus: program ## run Milvus 2.3.5 on three replicas that are its etcd and its 
 milvus-demo: program ## kill the leader while Milvus inserts rows, print the gap, and count the rows
 	@scripts/milvus.sh $(QUORATE) --demo
 
-dist: lab ## build a Debian package and a tarball in dist/
-	@scripts/dist.sh $(TARGET)/release/quorate dist
+dist: lab ## build a Debian package and a tarball in dist/; PGO=0 is faster to build
+	@scripts/dist.sh $(OPTIMIZED)/quorate dist
 
 dist-test: dist ## install the package in a minimal Debian root directory, and run the demo there; as root
 	@scripts/dist-test.sh dist

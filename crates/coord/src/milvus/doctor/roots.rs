@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use quorate_etcd::api::RangeRequest;
+use quorate_etcd::api::{RangeRequest, RangeResponse};
 use quorate_etcd_server::EtcdResult;
 use quorate_meta::state::key::prefix_end;
 
@@ -12,8 +12,12 @@ use super::KeySource;
 const USUAL: &str = "by-dev/";
 /// Root paths with more parts are not found.
 const DEPTH_MAX: usize = 2;
-/// Most requests. For each of them etcd counts all keys in its range.
-const REQUESTS_MAX: usize = 300;
+const DIRECTORIES_MAX: usize = 300;
+/// Keys per request.
+const PAGE: i64 = 1000;
+/// Most requests for the rest of a directory. Whatever the limit, etcd counts all keys in a range, and writes wait
+/// meanwhile.
+const REPEATS_MAX: usize = 30;
 
 /// The result of a search.
 #[derive(Debug, Default)]
@@ -38,31 +42,27 @@ impl Roots {
     }
 }
 
-async fn first_key(
+async fn first_keys(
     source: &dyn KeySource,
     from: &[u8],
-    prefix: &[u8],
-) -> EtcdResult<Option<Vec<u8>>> {
-    let or_zero = |key: Vec<u8>| if key.is_empty() { vec![0] } else { key };
+    to: &[u8],
+    limit: i64,
+) -> EtcdResult<RangeResponse> {
     let request = RangeRequest {
-        key: or_zero(from.to_vec()).into(),
-        range_end: or_zero(prefix_end(prefix)).into(),
-        limit: 1,
+        key: from.to_vec().into(),
+        range_end: to.to_vec().into(),
+        limit,
         keys_only: true,
         ..RangeRequest::default()
     };
-    Ok(source
-        .range(request)
-        .await?
-        .kvs
-        .first()
-        .map(|kv| kv.key.to_vec()))
+    source.range(request).await
 }
 
 async fn is_root(source: &dyn KeySource, directory: &str) -> EtcdResult<bool> {
     for table in ["root-coord", "datacoord-meta"] {
         let prefix = format!("{directory}meta/{table}/").into_bytes();
-        if first_key(source, &prefix, &prefix).await?.is_some() {
+        let first = first_keys(source, &prefix, &prefix_end(&prefix), 1).await?;
+        if !first.kvs.is_empty() {
             return Ok(true);
         }
     }
@@ -78,29 +78,43 @@ pub async fn find_roots(source: &dyn KeySource) -> EtcdResult<Roots> {
     if is_root(source, USUAL).await? {
         roots.paths.push(USUAL.trim_end_matches('/').to_owned());
     }
-    let (mut directories, mut requests) = (VecDeque::from([String::new()]), 0);
-    while let Some(directory) = directories.pop_front() {
-        let mut from = directory.clone().into_bytes();
-        while let Some(key) = first_key(source, &from, directory.as_bytes()).await? {
-            requests += 1;
-            if requests > REQUESTS_MAX {
-                roots.is_partial = true;
-                return Ok(roots);
+    // A directory and the part of it that is left. The usual root is left out, so that etcd does not count its keys.
+    let mut ranges = VecDeque::from([
+        (String::new(), vec![0], USUAL.as_bytes().to_vec()),
+        (String::new(), prefix_end(USUAL.as_bytes()), vec![0]),
+    ]);
+    let (mut directories, mut repeats) = (0, 0);
+    while let Some((directory, mut from, to)) = ranges.pop_front() {
+        let page = first_keys(source, &from, &to, PAGE).await?;
+        for key in page.kvs.iter().map(|kv| &kv.key[..]) {
+            if key < &from[..] {
+                continue;
             }
             let slash = key[directory.len()..].iter().position(|byte| *byte == b'/');
             let Some(child) = slash.map(|at| &key[..=directory.len() + at]) else {
-                from = [&key[..], &[0]].concat();
+                from = [key, &[0]].concat();
                 continue;
             };
             from = prefix_end(child);
-            let Some(child) = str::from_utf8(child).ok().filter(|child| *child != USUAL) else {
+            let Ok(child) = str::from_utf8(child) else {
                 continue;
             };
+            directories += 1;
+            if directories > DIRECTORIES_MAX {
+                roots.is_partial = true;
+                return Ok(roots);
+            }
             if is_root(source, child).await? {
                 roots.paths.push(child.trim_end_matches('/').to_owned());
             } else if child.matches('/').count() < DEPTH_MAX + usize::from(child.starts_with('/')) {
-                directories.push_back(child.to_owned());
+                ranges.push_back((child.to_owned(), child.into(), from.clone()));
             }
+        }
+        if page.more && repeats < REPEATS_MAX {
+            repeats += 1;
+            ranges.push_front((directory, from, to));
+        } else {
+            roots.is_partial |= page.more;
         }
     }
     Ok(roots)

@@ -38,6 +38,8 @@ struct Milvus {
     later: Option<Keys>,
     /// Requests for an earlier revision that fail.
     compactions: AtomicUsize,
+    /// Keys in the ranges of all requests, which etcd would count.
+    counted: AtomicUsize,
     files: tempfile::TempDir,
 }
 
@@ -62,6 +64,8 @@ impl KeySource for Milvus {
         let mut found = keys
             .range(request.key.to_vec()..)
             .take_while(|(key, _)| range.holds(key));
+        self.counted
+            .fetch_add(found.clone().count(), Ordering::Relaxed);
         let kvs = found
             .by_ref()
             .take(request.limit as usize)
@@ -124,6 +128,7 @@ impl Milvus {
             keys: Keys::from([clock]),
             later: None,
             compactions: AtomicUsize::new(0),
+            counted: AtomicUsize::new(0),
             files: tempfile::tempdir().unwrap(),
         };
         milvus.put(COLLECTION, &collection(0));
@@ -464,6 +469,28 @@ async fn every_key_counts_once_over_many_pages_and_a_compaction_of_the_store() {
         milvus.examine(false).await,
         Err(DoctorError::Keys(_))
     ));
+}
+
+#[tokio::test]
+async fn the_search_for_root_paths_does_not_make_etcd_count_a_deployment_for_each_key() {
+    const SEGMENTS: usize = 10_000;
+    for (root, counts_max) in [("by-dev", 1), ("prod", 4)] {
+        let mut milvus = Milvus::new();
+        let flat = (0..1500).map(|number| format!("a-{number}"));
+        let flat = flat.chain((0..1500).map(|number| format!("c-{number}")));
+        let segments = (0..SEGMENTS).map(|id| format!("{root}/meta/datacoord-meta/s/1/2/{id}"));
+        let keys = flat
+            .chain(segments)
+            .chain([format!("{root}/meta/root-coord/x")]);
+        milvus.keys = keys.map(|key| (key.into(), Vec::new())).collect();
+        let roots = find_roots(&milvus).await.unwrap();
+        assert_eq!(
+            (roots.paths, roots.is_partial),
+            (vec![root.to_owned()], false)
+        );
+        let counted = milvus.counted.into_inner();
+        assert!(counted < counts_max * SEGMENTS, "{root}: {counted}");
+    }
 }
 
 #[tokio::test]

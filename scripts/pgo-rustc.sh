@@ -16,5 +16,6 @@ esac
 # Counters that are mapped into a file cannot hold value profiles. Both stages must agree on that.
 case $PGO_STAGE in
 generate) exec "$@" -Cllvm-args=-disable-vp -Cprofile-generate -Cllvm-args=-runtime-counter-relocation -Cdebuginfo=0 ;;
-use) exec "$@" -Cllvm-args=-disable-vp -Cprofile-use="$PGO_PROFILE" ;;
+# Functions that inline code of the crates above differ between the stages. They get no profile, and need no warning.
+use) exec "$@" -Cllvm-args=-disable-vp -Cprofile-use="$PGO_PROFILE" -Cllvm-args=-no-pgo-warn-mismatch ;;
 esac

@@ -9,8 +9,9 @@ use quorate_etcd::Rows;
 use quorate_leadership::{CoordError, Epoch, Loops, Node, Subsystem};
 use quorate_meta::command::Command;
 use quorate_meta::pb;
+use quorate_raft_store::ReadView;
 use quorate_raft_store::runtime::run_blocking;
-use quorate_replica::machine::EtcdRows;
+use quorate_replica::machine::{EtcdRows, UncachedRows};
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 use crate::activity::Activity;
@@ -122,8 +123,11 @@ impl EtcdServer {
     /// # Errors
     /// The disk failed.
     pub fn read<T>(&self, look: impl FnOnce(&dyn Rows) -> io::Result<T>) -> EtcdResult<T> {
-        let store = self.node.consensus().store();
-        let found = store.with_view(|view| look(&EtcdRows(view)));
+        self.with_view(|view| look(&EtcdRows(view)))
+    }
+
+    fn with_view<T>(&self, look: impl FnOnce(&dyn ReadView) -> io::Result<T>) -> EtcdResult<T> {
+        let found = self.node.consensus().store().with_view(look);
         found.and_then(|found| found).map_err(|error| {
             let problem = format!("cannot read the etcd keyspace: {error}");
             CoordError::Internal(problem).into()
@@ -140,6 +144,15 @@ impl EtcdServer {
     ) -> EtcdResult<T> {
         let _turn = self.turn().await?;
         run_blocking(|| self.read(look))
+    }
+
+    /// Like [`search`](Self::search), for a pass over all keys, whose scans bypass the block cache.
+    pub(crate) async fn search_uncached<T>(
+        &self,
+        look: impl FnOnce(&dyn Rows) -> io::Result<T> + Send,
+    ) -> EtcdResult<T> {
+        let _turn = self.turn().await?;
+        run_blocking(|| self.with_view(|view| look(&UncachedRows(view))))
     }
 
     /// Waits until fewer than [`RANGES_MAX`] ranges are being read.

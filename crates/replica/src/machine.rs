@@ -46,7 +46,7 @@ use tokens::{FollowerTime, KnownTokens};
 
 pub use applied::AppliedCounts;
 pub use check::{CheckError, Checks};
-pub use etcd::{EtcdRows, etcd_change, is_wide};
+pub use etcd::{EtcdRows, UncachedRows, etcd_change, is_wide};
 pub use lease_clock::LeaseClock;
 pub use wakes::{Hints, Wakes};
 

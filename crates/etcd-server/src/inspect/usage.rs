@@ -135,7 +135,8 @@ impl EtcdServer {
         let (mut counter, mut from) = (SizeCounter::new(prefix), Vec::new());
         let is_partial = loop {
             let slice_began = Instant::now();
-            let slice = self.search(|rows| count_keys(rows, &mut counter, &from, SLICE_KEYS));
+            let slice =
+                self.search_uncached(|rows| count_keys(rows, &mut counter, &from, SLICE_KEYS));
             match slice.await? {
                 None => break false,
                 Some(_) if until.is_some_and(|until| Instant::now() >= until) => break true,

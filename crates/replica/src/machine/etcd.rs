@@ -29,7 +29,23 @@ impl Rows for EtcdRows<'_> {
     }
 }
 
-/// Rows that can be read only while somebody wants the result.
+/// Like [`EtcdRows`], for a pass over all keys: its scans neither fill the block cache nor evict from it.
+pub struct UncachedRows<'a>(pub &'a dyn ReadView);
+
+impl Rows for UncachedRows<'_> {
+    fn get(&self, key: &[u8]) -> io::Result<Option<Vec<u8>>> {
+        self.0.get(key)
+    }
+
+    fn scan(&self, from: &[u8], to: &[u8], each: EachRow<'_>) -> io::Result<()> {
+        if from >= to {
+            return Ok(());
+        }
+        self.0.scan_uncached(from, to, each)
+    }
+}
+
+/// Rows that can be read only while a caller waits for the result.
 pub(super) struct WhileWanted<'a, W>(pub(super) EtcdRows<'a>, pub(super) &'a W);
 
 impl<W: Fn() -> bool> WhileWanted<'_, W> {

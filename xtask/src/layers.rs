@@ -87,6 +87,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "quorate-leadership",
             "quorate-meta",
             "quorate-objects",
+            "quorate-planted",
             "quorate-raft-store",
             "quorate-replica",
             "quorate-rpc",

@@ -42,6 +42,10 @@ pub enum Alarm {
     Certificate,
     /// The members know this replica by other addresses than its own.
     AddressChanged,
+    /// This replica cannot send requests to the leader, or a member's address or certificate is wrong.
+    PeerUnreachable,
+    /// The round trip to a voter is too long for the election timeout.
+    NetworkSlow,
     /// Settings that were reloaded are wrong.
     Settings,
     /// The replicas have different values for a setting that should be equal.
@@ -60,7 +64,7 @@ pub enum Alarm {
 
 impl Alarm {
     /// All alarms.
-    pub const ALL: [Self; 23] = [
+    pub const ALL: [Self; 25] = [
         Self::DiskLow,
         Self::DiskSlow,
         Self::ReadOnly,
@@ -77,6 +81,8 @@ impl Alarm {
         Self::Clock,
         Self::Certificate,
         Self::AddressChanged,
+        Self::PeerUnreachable,
+        Self::NetworkSlow,
         Self::Settings,
         Self::SettingsDiffer,
         Self::Milvus,
@@ -123,6 +129,8 @@ impl Alarm {
             Self::Clock => "clock",
             Self::Certificate => "certificate",
             Self::AddressChanged => "address-changed",
+            Self::PeerUnreachable => "peer-unreachable",
+            Self::NetworkSlow => "network-slow",
             Self::Settings => "settings",
             Self::SettingsDiffer => "settings-differ",
             Self::Milvus => "milvus",

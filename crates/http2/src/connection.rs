@@ -85,6 +85,7 @@ where
         alive: settings.keep_alive.map(|times| KeepAlive::new(times, now)),
         unsent_bytes_max: settings.unsent_bytes_max,
         call_window_bytes: settings.call_window_bytes as usize,
+        offload: settings.offload.clone(),
         protocol: Protocol::new(settings, link.clone(), now),
         link,
         parts: Vec::new(),
@@ -128,6 +129,7 @@ struct Connection<I, S> {
     /// Nothing was read, because too much waited to be written.
     reads_later: bool,
     alive: Option<KeepAlive>,
+    offload: Option<(http::HeaderName, tokio::runtime::Handle)>,
     unsent_bytes_max: usize,
     call_window_bytes: usize,
     protocol: Protocol,
@@ -304,7 +306,13 @@ where
     fn run(&mut self, stream: u32, request: Request<RequestBody>, rest: Rest) {
         let room = Arc::new(Room::new(self.unsent_bytes_max));
         let sender = Sender::new(self.link.clone(), room.clone(), stream);
-        let task = tokio::spawn(call::answer(self.service.clone(), request, sender));
+        let offload = self.offload.as_ref();
+        let offload = offload.filter(|(header, _)| request.headers().contains_key(header));
+        let answer = call::answer(self.service.clone(), request, sender);
+        let task = match offload {
+            Some((_, runtime)) => runtime.spawn(answer),
+            None => tokio::spawn(answer),
+        };
         self.protocol
             .attach(stream, rest, Some(Running { task, room }));
     }

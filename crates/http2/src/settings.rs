@@ -2,6 +2,9 @@
 
 use std::time::Duration;
 
+use http::HeaderName;
+use tokio::runtime::Handle;
+
 use crate::frame::{PAYLOAD_BYTES, PAYLOAD_BYTES_MAX, STREAM_MAX, WINDOW_BYTES};
 
 /// Settings of a server's connections.
@@ -28,6 +31,8 @@ pub struct Settings {
     /// Time without a sign of life after which a client is asked for one, and how long that may take. None: a dead
     /// client is noticed when something is sent to it.
     pub keep_alive: Option<(Duration, Duration)>,
+    /// Requests with this header are served in this runtime, instead of the connection's.
+    pub offload: Option<(HeaderName, Handle)>,
 }
 
 impl Default for Settings {
@@ -42,6 +47,7 @@ impl Default for Settings {
             idle_frames_max: 10_000,
             unsent_bytes_max: 256 << 10,
             keep_alive: None,
+            offload: None,
         }
     }
 }

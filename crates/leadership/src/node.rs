@@ -10,7 +10,7 @@ use quorate_meta::State;
 use quorate_planted::planted;
 use quorate_replica::Consensus;
 use quorate_replica::clock::Clocks;
-use quorate_rpc::forward::{LeaderLocation, Leadership, Settled};
+use quorate_rpc::forward::{Leader, LeaderLocation, Leadership, Settled};
 use quorate_runtime::tasks::run_essential;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio_util::sync::CancellationToken;
@@ -236,10 +236,14 @@ impl Leadership for Node {
                 LeaderLocation::Unknown
             }
             Some((id, _)) if id == self.consensus.node_id() => LeaderLocation::Here,
-            Some((_, member)) => LeaderLocation::There {
-                client_addr: member.client_addr,
-            },
-            None => LeaderLocation::Unknown,
+            // Raft names the last leader until there is another one.
+            Some((id, member)) if self.consensus.follows_leader() => {
+                LeaderLocation::There(Leader {
+                    id: id.0,
+                    client_addr: member.client_addr,
+                })
+            }
+            _ => LeaderLocation::Unknown,
         }
     }
 
@@ -248,10 +252,12 @@ impl Leadership for Node {
             // Subscribed before the first check, so that no change is missed.
             let mut raft = self.consensus.changes();
             let mut published = self.published.subscribe();
+            let mut following = self.consensus.following();
             while self.leader() == LeaderLocation::Unknown {
                 tokio::select! {
                     goes_on = raft.next() => if !goes_on { return },
                     _ = published.changed() => {}
+                    _ = following.changed() => {}
                 }
             }
         })

@@ -3,14 +3,17 @@
 //! One task takes commands from the queue, up to an entry's limits. While an entry is in flight, the next is proposed
 //! only if it is full, because replicating an entry costs nearly the same however many commands it has. So entries grow
 //! when disks are slow or CPUs are busy, like TCP segments under Nagle's algorithm (RFC 896).
+//!
+//! If the quorum is far away, that would make a command wait for up to two round trips. Entries are then pipelined, at
+//! most one per millisecond.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use futures::StreamExt;
 use futures::stream::FuturesUnordered;
+use futures::{FutureExt, StreamExt};
 use prost::Message;
 use quorate_meta::command::{
     COMMAND_BYTES_MAX, Command, CommandOutcome, ENTRY_BYTES_TARGET, ENTRY_COMMANDS_MAX,
@@ -22,6 +25,7 @@ use quorate_replica::Consensus;
 use quorate_replica::machine::{etcd_change, is_wide};
 use quorate_runtime::tasks::run_restarting_until;
 use tokio::sync::{Mutex, mpsc, oneshot};
+use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 
 use crate::error::{CoordError, Result};
@@ -29,6 +33,9 @@ use crate::metrics;
 
 /// Most entries in flight.
 const IN_FLIGHT_MAX: usize = 2;
+/// On a slow network: the time between two pipelined entries, and their most bytes in flight.
+const PACE: Duration = Duration::from_millis(1);
+const PIPELINE_BYTES_MAX: usize = 16 << 20;
 
 type Answer = oneshot::Sender<Result<CommandOutcome>>;
 
@@ -234,18 +241,32 @@ async fn run(
     let mut waiting = waiting.lock().await;
     let mut in_flight = FuturesUnordered::new();
     let mut next = Batch::default();
+    let (mut proposed_at, mut bytes_in_flight) = (Instant::now(), 0);
     loop {
         next.fill(&mut waiting);
-        if next.may_go(in_flight.len()) {
+        let may_pipeline = !next.commands.is_empty()
+            && bytes_in_flight < PIPELINE_BYTES_MAX
+            && proposing
+                .consensus
+                .quorum_distance()
+                .is_some_and(|round_trip| {
+                    // Beyond this, the disks are the bottleneck, and larger entries are better.
+                    (in_flight.len() as u128) < 2 * round_trip.as_nanos() / PACE.as_nanos()
+                });
+        if next.may_go(in_flight.len()) || (may_pipeline && proposed_at.elapsed() >= PACE) {
             // Calls that have already arrived hand in their commands first, so that these join the same entry.
             tokio::task::yield_now().await;
             next.fill(&mut waiting);
-            in_flight.push(propose_batch(proposing.clone(), next.take()));
+            let bytes = next.bytes;
+            (proposed_at, bytes_in_flight) = (Instant::now(), bytes_in_flight + bytes);
+            in_flight.push(propose_batch(proposing.clone(), next.take()).map(move |()| bytes));
         }
+        let paced = async move { sleep_until(proposed_at + PACE).await };
         tokio::select! {
             biased;
             () = cancel.cancelled() => return,
-            Some(()) = in_flight.next() => {}
+            Some(bytes) = in_flight.next() => bytes_in_flight -= bytes,
+            () = paced, if may_pipeline && !next.commands.is_empty() => {}
             more = waiting.recv(), if !next.is_full() => {
                 let Some(more) = more else { return };
                 next.add(more);
@@ -325,7 +346,7 @@ async fn propose_batch(proposing: Proposing, batch: Vec<Waiting>) {
     if commands.is_empty() {
         return;
     }
-    let started = tokio::time::Instant::now();
+    let started = Instant::now();
     let entry = encode_entry(commands);
     let result = proposing.consensus.propose(entry, proposing.timeout).await;
     let took = started.elapsed();

@@ -18,6 +18,7 @@ mod gc;
 mod index;
 mod job_attempts;
 mod late_deletes;
+mod members;
 mod milvus_move;
 mod milvus_name;
 mod node;
@@ -286,6 +287,7 @@ impl State {
             Command::LinkSegments(cmd) => milvus_move::link(self, cmd, out),
             Command::SyncCollection(cmd) => milvus_name::sync(self, cmd, out),
             Command::ForgetMilvus(cmd) => milvus_move::forget(self, cmd, out),
+            Command::PublishMembers(cmd) => members::publish(self, cmd, out),
             Command::NoteReplicas(cmd) => replicas::note(self, ctx, cmd, out),
         }
     }

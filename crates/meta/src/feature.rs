@@ -16,7 +16,7 @@
 //! ```
 
 /// The highest level this release supports.
-pub const SUPPORTED: u32 = 6;
+pub const SUPPORTED: u32 = 7;
 
 /// Level 1: a compaction's result is checked against the deleted rows its data node counted, not against the number of
 /// deletes, of which one may hit many rows.
@@ -116,6 +116,12 @@ pub const ETCD_QUOTAS: u32 = 6;
 
 /// Level 6: the hash of an empty store is not 0.
 pub const ETCD_SEEDED_HASH: u32 = 6;
+
+/// Level 7: the members' names and etcd URLs are in the state.
+pub const MEMBER_ATTRIBUTES: u32 = 7;
+
+/// Level 7: followers forward requests to the leader's peer port, and client ports reject forwarded requests.
+pub const PEER_FORWARDING: u32 = 7;
 
 /// A level that only a newer release supports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]

@@ -94,6 +94,8 @@ pub struct State {
     pub(crate) events: BTreeMap<(EventKind, u64), Arc<pb::EventRow>>,
     /// What events have told of the replicas.
     pub(crate) replicas: pb::ReplicasRow,
+    /// What the members have published about themselves.
+    pub(crate) members: pb::MembersRow,
     interned: Interner,
 }
 
@@ -143,6 +145,7 @@ impl State {
                 self.events.remove(&(kind, number));
             }
             StateChange::Replicas(row) => self.replicas = row,
+            StateChange::Members(row) => self.members = row,
             StateChange::ForgetCollection(id) => self.forget_collection(id),
             StateChange::ForgetSegment(id) => self.forget_segment(id),
             StateChange::Compaction(row) => self.compactions.put(row),

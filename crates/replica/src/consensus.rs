@@ -1,5 +1,7 @@
 //! This replica's Raft node: proposals, linearizable reads, leadership, membership, and peer RPCs.
 
+mod appends;
+mod election;
 mod heartbeats;
 mod member_calls;
 mod members;
@@ -9,14 +11,13 @@ mod upkeep;
 
 use std::pin::{Pin, pin};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
 use bytes::Bytes;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::error::{ClientWriteError, Fatal, ForwardToLeader, LinearizableReadError, RaftError};
-use openraft::raft::ReadPolicy;
 use openraft::raft::linearizable_read::LinearizerOption;
 use openraft::vote::RaftLeaderId;
 use openraft::{RaftMetrics, ServerState};
@@ -26,13 +27,12 @@ use quorate_raft_store::types::term_of;
 use quorate_raft_store::{LogMonitor, Member, MemberId, Payload, Raft, StateStore, TypeConfig};
 use quorate_rpc::answer_wait::{self, GivenUp};
 use quorate_runtime::Opaque;
-use tokio::time::Instant;
 
 use crate::error::{ConsensusError, Result};
 use crate::handover::HandoverReasons;
 use crate::incoming_snapshot::Incoming;
 use crate::machine::MetaMachine;
-use crate::transport::{ReplicationAcks, SentRequest};
+use crate::transport::{MemberLinks, ReplicationAcks, SentRequest};
 
 pub use member_calls::{AppendRequest, IncomingSnapshot, RaftCallError};
 pub use members::{MembershipChange, MembershipView};
@@ -47,19 +47,14 @@ pub struct Consensus {
     log: Opaque<LogMonitor>,
     acks: Arc<ReplicationAcks>,
     handovers: Arc<HandoverReasons>,
-    /// Length of the leader lease, shortened for clocks that run at different rates.
-    lease: Duration,
-    election_max: Duration,
-    slow_peer_timeout: Duration,
-    waits_for_slow_peers: Arc<AtomicBool>,
-    heartbeats_pause: Arc<AtomicBool>,
-    acknowledged: Arc<Mutex<heartbeats::Acknowledged>>,
+    links: Arc<dyn MemberLinks>,
+    election: Arc<election::Election>,
+    heartbeats: Arc<heartbeats::Heartbeats>,
+    acknowledged: Arc<Mutex<appends::Acknowledged>>,
     /// The term that this replica leads without serving, because it hands leadership over; 0 = none.
     resigned: Arc<AtomicU64>,
     /// Why writes are refused; `None` = they are taken.
     read_only: Arc<ArcSwapOption<String>>,
-    /// Until then this voter grants no vote: a lease that it confirmed before a restart may still run.
-    votes_from: Instant,
     /// Snapshots that are being received.
     incoming: Incoming,
 }
@@ -159,19 +154,30 @@ impl Consensus {
     /// The clock stands still while the machine is suspended, and others elect meanwhile. So an ended lease is enough
     /// to refuse a call, but a running one is not enough to answer it: see [`barrier`](Self::barrier).
     pub fn lease_runs(&self) -> bool {
-        self.leads_with_quorum_within(self.lease)
+        self.leads_with_quorum_within(self.timing().lease())
     }
 
-    /// Whether it is too early for a successor to serve. One is elected after a lease and an election timeout without
-    /// this leader; a quorum whose disks stall meanwhile elects nobody.
+    /// Whether it is too early for a successor to serve. That takes an election timeout and an election; a quorum
+    /// whose disks stall meanwhile elects nobody.
     fn is_without_successor(&self) -> bool {
-        self.leads_with_quorum_within(self.election_max * 2)
+        self.leads_with_quorum_within(self.timing().election_max * 2)
     }
 
     fn leads_with_quorum_within(&self, time: Duration) -> bool {
         let resigned = self.resigned.load(Ordering::Acquire);
         self.leading_term().is_some_and(|term| term != resigned)
-            && (planted("lease-unchecked") || self.hears_quorum_within(self.extended(time)))
+            && (planted("lease-unchecked") || self.keeps_quorum(time))
+    }
+
+    /// Whether a quorum has responded within `time`, or longer if it is only slow, and is not known to be down since.
+    fn keeps_quorum(&self, time: Duration) -> bool {
+        !self.is_quorum_down() && self.hears_quorum_within(self.extended(time))
+    }
+
+    /// Whether this replica leads, and a quorum has responded to a request of the last `time`.
+    fn hears_quorum_within(&self, time: Duration) -> bool {
+        let is_recent = |term| self.has_quorum(term, |sent| self.acks.now() < sent.at + time);
+        self.leading_term().is_some_and(is_recent)
     }
 
     /// Whether the newest request of this term that a quorum has answered is `recent` enough. A lone voter needs no
@@ -224,6 +230,10 @@ impl Consensus {
     /// # Errors
     /// `NotLeader`: it was not proposed. `Unknown`: it may still be applied.
     pub async fn propose(&self, payload: Bytes, timeout: Duration) -> Result<AppliedCommand> {
+        // Without a quorum, the entry would stay in the log with an unknown outcome.
+        if self.leading_term().is_some() && !self.keeps_quorum(self.timing().election_max) {
+            return Err(self.not_leader(&ForwardToLeader::empty()));
+        }
         let written = pin!(self.raft.client_write(Payload(payload)));
         match self.with_quorum(timeout, written).await {
             Err(reason) => Err(ConsensusError::Unknown(reason)),
@@ -251,16 +261,18 @@ impl Consensus {
             return Ok(());
         }
         // ReadIndex sends heartbeats, too.
-        if self.heartbeats_pause() && self.leading_term().is_some() {
+        if self.heartbeats.are_paused() && self.leading_term().is_some() {
             return Err(ConsensusError::NotReady(
                 "leadership is not confirmed: this replica has lost its quorum".into(),
             ));
         }
         let confirmed = pin!(async {
             let (term, mark) = (self.leading_term(), self.acks.mark());
+            self.heartbeats.send_now();
+            // openraft supplies only the read index. Its lease never expires, and confirms nothing.
             let linearizer = self
                 .raft
-                .get_read_linearizer(LinearizerOption::from(ReadPolicy::ReadIndex))
+                .get_read_linearizer(LinearizerOption::new(None, true).with_wait_timeout(timeout))
                 .await
                 .map_err(|error| match error {
                     RaftError::APIError(LinearizableReadError::ForwardToLeader(forward)) => {
@@ -269,7 +281,6 @@ impl Consensus {
                     RaftError::APIError(error) => ConsensusError::NotReady(error.to_string()),
                     RaftError::Fatal(fatal) => ConsensusError::NotReady(stopped(&fatal)),
                 })?;
-            // openraft may have taken the answer to an earlier request for a confirmation.
             self.confirmed(term, mark).await?;
             linearizer
                 .await_ready(&self.raft)

@@ -18,4 +18,4 @@ pub mod transport;
 pub use consensus::Consensus;
 pub use error::ConsensusError;
 pub use machine::MetaMachine;
-pub use settings::RaftConfig;
+pub use settings::{ROUND_TRIP_MAX, RaftConfig, Timing};

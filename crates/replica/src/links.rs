@@ -1,216 +1,243 @@
 //! gRPC connections to the other members.
 
 mod addresses;
+mod connection;
 mod repeated_log;
+mod resolver;
+mod round_trips;
 
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use futures::StreamExt;
 use futures::channel::mpsc::{UnboundedSender, unbounded};
-use futures::stream::{self, BoxStream};
-use futures::{FutureExt, StreamExt};
+use futures::stream::BoxStream;
 use parking_lot::Mutex;
 use quorate_raft_store::{Member, MemberId};
 use quorate_rpc::PeerLink;
 use quorate_rpc::channel::ChannelOptions;
 use quorate_rpc::peer::{PeerCall, Route};
+use tokio::runtime::Handle;
+use tokio::sync::watch;
 use tonic::{Code, Status};
 
-use crate::transport::{CallKind, LinkError, MemberLink, MemberLinks};
+use crate::transport::{CallKind, Contact, LinkError, MemberLink, MemberLinks};
+use addresses::PeerAddresses;
 
-pub use addresses::PeerAddresses;
+pub use connection::{PeerConnection, PeerProblem};
 pub use repeated_log::RepeatedLog;
 
-/// Makes gRPC links from this member.
-pub struct GrpcLinks {
-    cluster_id: String,
-    own: MemberId,
-    options: ChannelOptions,
-    addresses: Arc<PeerAddresses>,
-    complaints: Mutex<BTreeMap<MemberId, Arc<Complaints>>>,
+/// Idle heartbeat streams that are kept for each member.
+const IDLE_STREAMS_MAX: usize = 32;
+
+/// What the connections of one member to the others are made with.
+pub struct LinkSettings {
+    /// The cluster.
+    pub cluster_id: String,
+    /// This member.
+    pub own: MemberId,
+    /// TLS and timeouts.
+    pub options: ChannelOptions,
+    /// Runs the connections for Raft.
+    pub raft: Handle,
+    /// Runs the connections for clients' requests.
+    pub requests: Handle,
+    /// What [`GrpcLinks::resolved`] returned before a restart. It is used only while DNS does not respond.
+    pub resolved: BTreeMap<String, SocketAddr>,
+}
+
+/// Keeps this member connected to all others. Cheap to clone.
+#[derive(Clone)]
+pub struct GrpcLinks(Arc<Shared>);
+
+struct Shared {
+    settings: Arc<LinkSettings>,
+    changed: watch::Sender<()>,
+    peers: Mutex<Peers>,
+}
+
+#[derive(Default)]
+struct Peers {
+    addresses: PeerAddresses,
+    connections: BTreeMap<MemberId, Arc<PeerConnection>>,
 }
 
 impl GrpcLinks {
-    /// Links from member `own` of a cluster to the others, at their `addresses`.
-    pub fn new(
-        cluster_id: String,
-        own: MemberId,
-        options: ChannelOptions,
-        addresses: Arc<PeerAddresses>,
-    ) -> Self {
-        Self {
-            cluster_id,
-            own,
-            options,
-            addresses,
-            complaints: Mutex::default(),
+    /// No connections yet; see [`set_members`](MemberLinks::set_members).
+    pub fn new(settings: LinkSettings) -> Self {
+        Self(Arc::new(Shared {
+            settings: Arc::new(settings),
+            changed: watch::Sender::new(()),
+            peers: Mutex::default(),
+        }))
+    }
+
+    /// The connection to a member, if it is one.
+    pub fn peer(&self, member: MemberId) -> Option<Arc<PeerConnection>> {
+        self.0.peers.lock().connections.get(&member).cloned()
+    }
+
+    /// The connections to all other members.
+    pub fn peers(&self) -> BTreeMap<MemberId, Arc<PeerConnection>> {
+        self.0.peers.lock().connections.clone()
+    }
+
+    /// The link to a member.
+    ///
+    /// # Errors
+    /// Why it is not connected.
+    pub fn connected(&self, member: MemberId) -> Result<PeerLink, Status> {
+        let unknown = || Status::unavailable(format!("node {member} is not known as a member"));
+        self.peer(member).ok_or_else(unknown)?.link()
+    }
+
+    /// The socket addresses at which members last responded, by their peer addresses. IP addresses are left out.
+    pub fn resolved(&self) -> BTreeMap<String, SocketAddr> {
+        let peers = self.peers().into_values();
+        let named = peers.filter(|peer| peer.address().parse::<SocketAddr>().is_err());
+        let known = named.filter_map(|peer| {
+            let before = || self.0.settings.resolved.get(peer.address()).copied();
+            Some((peer.address().to_owned(), peer.socket().or_else(before)?))
+        });
+        known.collect()
+    }
+
+    /// Connects to a member at the address where it was found, until its address in the membership changes.
+    pub fn override_address(&self, member: MemberId, address: &str) {
+        let mut peers = self.0.peers.lock();
+        if peers.addresses.override_address(member, address) {
+            self.connect(&mut peers, member, address.to_owned());
         }
+    }
+
+    /// The connection to a member at this address. It replaces one to another address.
+    fn connect(&self, peers: &mut Peers, member: MemberId, address: String) -> Arc<PeerConnection> {
+        let known = peers.connections.get(&member);
+        if let Some(known) = known.filter(|known| known.address() == address) {
+            return known.clone();
+        }
+        let Shared {
+            settings, changed, ..
+        } = &*self.0;
+        let route = Route {
+            cluster_id: settings.cluster_id.clone(),
+            from: settings.own.0,
+            to: member.0,
+        };
+        let peer = PeerConnection::open(route, address, settings.clone(), changed.clone());
+        let peer = Arc::new(peer);
+        peers.connections.insert(member, peer.clone());
+        peer
     }
 }
 
+#[async_trait]
 impl MemberLinks for GrpcLinks {
     fn link(&self, target: MemberId, member: &Member) -> Arc<dyn MemberLink> {
-        let route = Route {
-            cluster_id: self.cluster_id.clone(),
-            from: self.own.0,
-            to: target.0,
-        };
+        // openraft asks for a link to a new member before it reports the new membership.
+        let first = self.peer(target).unwrap_or_else(|| {
+            self.connect(&mut self.0.peers.lock(), target, member.peer_addr.clone())
+        });
         Arc::new(GrpcLink {
-            route,
-            options: self.options.clone(),
-            addresses: self.addresses.clone(),
-            given: member.peer_addr.clone(),
-            peer: Mutex::default(),
-            pulse: Arc::default(),
-            complaints: self.complaints.lock().entry(target).or_default().clone(),
+            links: self.clone(),
+            target,
+            last: Mutex::new(first),
+            idle: Mutex::default(),
         })
     }
+
+    fn set_members(&self, members: &[(MemberId, Member)]) {
+        let mut peers = self.0.peers.lock();
+        let others = members.iter().filter(|(id, _)| *id != self.0.settings.own);
+        let listed = others.map(|(id, member)| (*id, member.peer_addr.clone()));
+        let addresses = peers.addresses.set_listed(listed.collect());
+        peers.connections.retain(|id, _| addresses.contains_key(id));
+        for (id, address) in addresses {
+            self.connect(&mut peers, id, address);
+        }
+    }
+
+    fn contact(&self, member: MemberId) -> Contact {
+        self.peer(member)
+            .map(|peer| peer.contact())
+            .unwrap_or_default()
+    }
+
+    fn changes(&self) -> watch::Receiver<()> {
+        self.0.changed.subscribe()
+    }
+
+    async fn accepts_connections(&self, member: MemberId, timeout: Duration) -> bool {
+        let Some(socket) = self.peer(member).and_then(|peer| peer.socket()) else {
+            return false;
+        };
+        let connecting = tokio::net::TcpStream::connect(socket);
+        matches!(tokio::time::timeout(timeout, connecting).await, Ok(Ok(_)))
+    }
 }
 
-/// A stream for single appends, mostly heartbeats. To open a stream for each would cost more than all the rest.
-struct Pulse {
+/// A stream that carries one heartbeat at a time. Opening a stream for each would cost more than the heartbeat.
+struct HeartbeatStream {
     requests: UnboundedSender<Bytes>,
-    answers: BoxStream<'static, Result<Bytes, Status>>,
+    responses: BoxStream<'static, Result<Bytes, Status>>,
 }
 
-impl Pulse {
-    /// Sends one append and waits for its answer. Only then is the stream put back: a caller that stops waiting ends
-    /// it, so that its answer is never taken for that to another append.
-    async fn ask(mut self, body: Bytes, place: &Mutex<Option<Self>>) -> Result<Bytes, LinkError> {
-        // If the stream has ended, `answers` says why.
-        let _ = self.requests.unbounded_send(body);
-        match self.answers.next().await {
-            Some(Ok(answer)) => {
-                *place.lock() = Some(self);
-                Ok(answer)
-            }
-            Some(Err(status)) => Err(failed(&status)),
-            None => Err(LinkError {
-                reason: "the peer closed the stream".to_owned(),
-                unreachable: false,
-            }),
-        }
-    }
-}
-
-/// A link to a member. openraft keeps it while this replica leads, and the member's address may change meanwhile.
+/// Raft's link to a member.
 struct GrpcLink {
-    route: Route,
-    options: ChannelOptions,
-    addresses: Arc<PeerAddresses>,
-    /// The member's address when the link was made.
-    given: String,
-    /// The connections, with the address they lead to.
-    peer: Mutex<Option<(String, PeerLink)>>,
-    /// An open stream without an append in flight.
-    pulse: Arc<Mutex<Option<Pulse>>>,
-    complaints: Arc<Complaints>,
-}
-
-/// Failures last logged of one peer, shared by all links to it: openraft makes a new one for each election.
-#[derive(Default)]
-struct Complaints {
-    refusal: RepeatedLog,
-    failure: RepeatedLog,
-}
-
-impl Complaints {
-    fn refused(&self, peer: MemberId, address: &str, refusal: &str) {
-        if self.refusal.is_due(refusal) {
-            tracing::warn!(
-                peer = peer.0,
-                address,
-                "cannot communicate with a peer: {refusal}"
-            );
-        }
-    }
+    links: GrpcLinks,
+    target: MemberId,
+    /// Kept for a member that is being removed: it still receives the entry that removes it.
+    last: Mutex<Arc<PeerConnection>>,
+    idle: Mutex<Vec<HeartbeatStream>>,
 }
 
 impl GrpcLink {
-    fn target(&self) -> MemberId {
-        MemberId(self.route.to)
+    async fn peer(&self, timeout: Duration) -> Result<PeerLink, LinkError> {
+        let peer = {
+            let mut last = self.last.lock();
+            if let Some(current) = self.links.peer(self.target) {
+                *last = current;
+            }
+            last.clone()
+        };
+        peer.first_link(timeout).await.map_err(failed)
     }
 
-    fn address(&self) -> String {
-        self.addresses.address_of(self.target(), &self.given)
-    }
-
-    fn peer(&self) -> Result<PeerLink, LinkError> {
-        let address = self.address();
-        let mut peer = self.peer.lock();
-        if let Some((_, peer)) = peer.as_ref().filter(|(at, _)| *at == address) {
-            return Ok(peer.clone());
-        }
-        let link = PeerLink::new(self.route.clone(), &address, &self.options);
-        let link = link.map_err(|error| LinkError {
-            reason: error.to_string(),
-            unreachable: true,
-        })?;
-        // Streams to the earlier address are useless.
-        *self.pulse.lock() = None;
-        *peer = Some((address, link.clone()));
-        Ok(link)
-    }
-
-    async fn open(
-        &self,
-        bodies: BoxStream<'static, Bytes>,
-        timeout: Duration,
-    ) -> Result<BoxStream<'static, Result<Bytes, Status>>, LinkError> {
-        let answers = self.peer()?.append_stream(bodies, timeout).await;
-        let answers = answers.map_err(|status| self.failed(&status))?;
-        // A peer that refuses this replica says so in the stream.
-        let (peer, address, complaints) = (self.target(), self.address(), self.complaints.clone());
-        let tell = move |answer: &Result<Bytes, Status>| {
-            if let Err(status) = answer
-                && let Some(refusal) = refusal(status)
-            {
-                complaints.refused(peer, &address, &refusal);
+    async fn send_heartbeat(&self, body: Bytes, timeout: Duration) -> Result<Bytes, LinkError> {
+        let idle = self.idle.lock().pop();
+        // If the stream has ended, `responses` has the reason.
+        let mut stream = match idle {
+            Some(stream) => {
+                let _ = stream.requests.unbounded_send(body);
+                stream
+            }
+            None => {
+                let (requests, bodies) = unbounded();
+                let _ = requests.unbounded_send(body);
+                let peer = self.peer(timeout).await?;
+                let responses = peer.heartbeat_stream(bodies.boxed(), timeout).await;
+                HeartbeatStream {
+                    requests,
+                    responses: responses.map_err(failed)?,
+                }
             }
         };
-        Ok(answers.inspect(tell).boxed())
-    }
-
-    async fn pulse(&self, timeout: Duration) -> Result<Pulse, LinkError> {
-        self.peer()?;
-        let open = self.pulse.lock().take();
-        if let Some(pulse) = open {
-            return Ok(pulse);
+        let response = stream.responses.next().await;
+        let response = response.ok_or_else(LinkError::closed)?.map_err(failed)?;
+        // Only now: a caller that stops waiting drops the stream, so a late response is never matched to another request.
+        let mut idle = self.idle.lock();
+        if idle.len() < IDLE_STREAMS_MAX {
+            idle.push(stream);
         }
-        let (requests, bodies) = unbounded();
-        let answers = self.open(bodies.boxed(), timeout).await?;
-        Ok(Pulse { requests, answers })
-    }
-
-    /// Logs from time to time that calls to the peer fail. If one side refuses the other, that does not get better by
-    /// itself.
-    fn failed(&self, status: &Status) -> LinkError {
-        let (peer, address) = (self.target(), self.address());
-        match refusal(status) {
-            Some(refusal) => self.complaints.refused(peer, &address, &refusal),
-            // The reason can differ with each try.
-            None if self.complaints.failure.is_due("") => {
-                let (peer, reason) = (peer.0, status.message());
-                tracing::warn!(peer, address, "cannot communicate with a peer: {reason}");
-            }
-            None => {}
-        }
-        failed(status)
+        Ok(response)
     }
 }
 
-/// Why one side refuses the other, if it does.
-fn refusal(status: &Status) -> Option<String> {
-    quorate_rpc::tls::explain_status(status).or_else(|| {
-        let is_refused = status.code() == Code::PermissionDenied;
-        is_refused.then(|| format!("it rejected this replica: {}", status.message()))
-    })
-}
-
-fn failed(status: &Status) -> LinkError {
+fn failed(status: Status) -> LinkError {
     LinkError {
         reason: status.message().to_owned(),
         unreachable: matches!(
@@ -233,42 +260,29 @@ impl MemberLink for GrpcLink {
             CallKind::PreVote => PeerCall::PreVote,
             CallKind::TransferLeader => PeerCall::TransferLeader,
         };
-        self.peer()?
-            .call(kind, body, timeout)
-            .await
-            .map_err(|status| self.failed(&status))
+        let peer = self.peer(timeout).await?;
+        peer.call(kind, body, timeout).await.map_err(failed)
     }
 
     async fn append(
         &self,
-        mut bodies: BoxStream<'static, Bytes>,
+        bodies: BoxStream<'static, Bytes>,
         timeout: Duration,
     ) -> Result<BoxStream<'static, Result<Bytes, LinkError>>, LinkError> {
-        // openraft paces its retries by holding back the first request. Without waiting for it, a
-        // peer that cannot be reached would be tried as fast as the system refuses.
-        let Some(first) = bodies.next().await else {
-            return Ok(stream::empty().boxed());
-        };
-        let second = bodies.next().now_or_never();
-        if let Some(None) = second {
-            let pulse = self.pulse(timeout).await?;
-            let place = self.pulse.clone();
-            let answer = async move { pulse.ask(first, &place).await };
-            return Ok(stream::once(answer).boxed());
-        }
-        let begin = [Some(first), second.flatten()];
-        let bodies = stream::iter(begin.into_iter().flatten()).chain(bodies);
-        let answers = self.open(bodies.boxed(), timeout).await?;
-        Ok(answers
-            .map(|answer| answer.map_err(|status| failed(&status)))
-            .boxed())
+        let peer = self.peer(timeout).await?;
+        let responses = peer.append_stream(bodies, timeout).await.map_err(failed)?;
+        Ok(responses.map(|response| response.map_err(failed)).boxed())
+    }
+
+    async fn heartbeat(&self, body: Bytes, timeout: Duration) -> Result<Bytes, LinkError> {
+        let response = self.send_heartbeat(body, timeout).await;
+        // The other streams were on the same connection, and each would lose a heartbeat.
+        response.inspect_err(|_| self.idle.lock().clear())
     }
 
     async fn snapshot_progress(&self, id: Bytes, timeout: Duration) -> Result<u32, LinkError> {
-        self.peer()?
-            .snapshot_progress(id, timeout)
-            .await
-            .map_err(|status| self.failed(&status))
+        let peer = self.peer(timeout).await?;
+        peer.snapshot_progress(id, timeout).await.map_err(failed)
     }
 
     async fn install_snapshot(
@@ -278,9 +292,8 @@ impl MemberLink for GrpcLink {
         chunks: BoxStream<'static, Bytes>,
         timeout: Duration,
     ) -> Result<Bytes, LinkError> {
-        self.peer()?
-            .install_snapshot(vote, meta, chunks, timeout)
-            .await
-            .map_err(|status| self.failed(&status))
+        let peer = self.peer(timeout).await?;
+        let installed = peer.install_snapshot(vote, meta, chunks, timeout);
+        installed.await.map_err(failed)
     }
 }

@@ -4,6 +4,17 @@ use std::time::Duration;
 
 use openraft::{Config, SnapshotPolicy};
 
+/// The longest round trip that the deadlines of RPCs between replicas allow for.
+pub const ROUND_TRIP_MAX: Duration = Duration::from_millis(500);
+/// Unless it is set, the shortest election timeout is at least this many round trips.
+const ELECTION_ROUND_TRIPS: u32 = 5;
+/// With fewer round trips than this, a little jitter causes an election.
+const ELECTION_ROUND_TRIPS_MIN: u32 = 3;
+/// How long the other replica may take to accept a stream of appends, or to grant a vote. Both can wait for its disk.
+const RPC_TIMEOUT_MS: u64 = 10_000;
+/// A hundred years: openraft's leases never expire.
+const FOREVER_MS: u64 = 100 * 365 * 86_400_000;
+
 /// Raft timing and log limits.
 #[derive(Clone, Debug, PartialEq)]
 pub struct RaftConfig {
@@ -13,6 +24,8 @@ pub struct RaftConfig {
     pub election_min: Duration,
     /// Longest election timeout. The leader lease is four fifths of it.
     pub election_max: Duration,
+    /// Whether the election timeouts grow with the measured round trip.
+    pub follows_round_trip: bool,
     /// How long members wait for a silent leader or quorum that is slow, not gone.
     pub slow_peer_timeout: Duration,
     /// Entries between two snapshots.
@@ -29,7 +42,8 @@ impl Default for RaftConfig {
             heartbeat: Duration::from_millis(50),
             election_min: Duration::from_millis(200),
             election_max: Duration::from_millis(400),
-            slow_peer_timeout: Duration::from_millis(1500),
+            follows_round_trip: true,
+            slow_peer_timeout: Duration::from_millis(900),
             snapshot_entries: 100_000,
             keep_entries: 20_000,
             log_bytes: 256 << 20,
@@ -37,17 +51,79 @@ impl Default for RaftConfig {
     }
 }
 
+/// The timeouts in force on a network with a given round trip.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Timing {
+    /// The round trip to the farthest voter.
+    pub round_trip: Duration,
+    /// The leader's heartbeat interval.
+    pub heartbeat: Duration,
+    /// A follower that has not heard from the leader for this long may vote for another member.
+    pub election_min: Duration,
+    /// It starts an election itself at a random time up to this.
+    pub election_max: Duration,
+    /// How long members wait for a silent leader or quorum whose hosts accept connections.
+    pub slow_peer_timeout: Duration,
+}
+
+impl Timing {
+    /// How long a leader serves after sending the last request that a quorum acknowledged.
+    pub fn lease(&self) -> Duration {
+        self.election_max * 4 / 5
+    }
+}
+
+impl RaftConfig {
+    /// The timeouts for this round trip to the farthest voter.
+    pub fn timing(&self, round_trip: Duration) -> Timing {
+        let round_trip = round_trip.min(ROUND_TRIP_MAX);
+        let needed = match self.follows_round_trip {
+            true => round_trip * ELECTION_ROUND_TRIPS,
+            false => Duration::ZERO,
+        };
+        Timing {
+            round_trip,
+            heartbeat: self.heartbeat,
+            election_min: self.election_min.max(needed),
+            election_max: self.election_max.max(needed * 2),
+            slow_peer_timeout: self.slow_peer_timeout,
+        }
+    }
+
+    /// If this round trip is too long for these settings: the problem and its remedy.
+    pub fn too_slow(&self, round_trip: Duration) -> Option<String> {
+        if round_trip > ROUND_TRIP_MAX {
+            return Some(format!(
+                "at most {ROUND_TRIP_MAX:?} are supported; move the replicas closer together"
+            ));
+        }
+        let timeout = self.timing(round_trip).election_min;
+        let needed = (round_trip * ELECTION_ROUND_TRIPS)
+            .as_millis()
+            .next_multiple_of(100);
+        (timeout < round_trip * ELECTION_ROUND_TRIPS_MIN).then(|| {
+            format!(
+                "that is too long for an election timeout of {timeout:?}; set quorate.raft.electionMin (or \
+                 --election-timeout) to {needed}ms and quorate.raft.electionMax to {}ms, or remove both to follow the \
+                 round trip",
+                needed * 2
+            )
+        })
+    }
+}
+
 /// openraft's settings for ours.
+///
+/// Its timers are off, because they are fixed at startup and it limits each heartbeat's round trip to the heartbeat
+/// interval. `consensus/heartbeats.rs` and `consensus/election.rs` replace them. What remains of its timing settings
+/// are the deadlines of its RPCs.
 pub(crate) fn openraft(cluster_id: &str, raft: &RaftConfig) -> Config {
-    let ms = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
     Config {
         cluster_name: cluster_id.to_owned(),
-        heartbeat_interval: ms(raft.heartbeat),
-        election_timeout_min: ms(raft.election_min),
-        election_timeout_max: ms(raft.election_max),
-        enable_pre_vote: Some(true),
-        // Switched on once a lease confirmed before a restart must have ended.
-        enable_elect: false,
+        enable_tick: false,
+        heartbeat_interval: RPC_TIMEOUT_MS / 2,
+        election_timeout_min: RPC_TIMEOUT_MS,
+        election_timeout_max: FOREVER_MS,
         // A restarted leader must be elected again. Followers can commit an entry without the leader's own
         // fsync, so after a power loss its log may lack entries that they hold. In its old term it would
         // write others in their place.
@@ -60,5 +136,40 @@ pub(crate) fn openraft(cluster_id: &str, raft: &RaftConfig) -> Config {
         install_snapshot_timeout: 600_000,
         backoff: "50ms 100ms 200ms ...500ms".to_owned(),
         ..Config::default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const fn ms(ms: u64) -> Duration {
+        Duration::from_millis(ms)
+    }
+
+    #[test]
+    fn default_timeouts_follow_the_round_trip_up_to_the_limit() {
+        let config = RaftConfig::default();
+        let timeouts = |round_trip| {
+            let timing = config.timing(ms(round_trip));
+            (timing.election_min, timing.election_max)
+        };
+        assert_eq!(timeouts(1), (ms(200), ms(400)));
+        assert_eq!(timeouts(200), (ms(1000), ms(2000)));
+        assert_eq!(timeouts(60_000), timeouts(500));
+        assert_eq!(config.too_slow(ROUND_TRIP_MAX), None);
+        assert!(config.too_slow(ms(501)).is_some());
+    }
+
+    #[test]
+    fn timeouts_that_were_set_stay_and_a_slow_network_is_reported() {
+        let config = RaftConfig {
+            follows_round_trip: false,
+            ..RaftConfig::default()
+        };
+        assert_eq!(config.timing(ms(200)).election_min, ms(200));
+        assert_eq!(config.too_slow(ms(60)), None);
+        let advice = config.too_slow(ms(103)).unwrap_or_default();
+        assert!(advice.contains("to 600ms"), "{advice}");
     }
 }

@@ -3,6 +3,7 @@
 
 mod acks;
 mod commits;
+mod prefixes;
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -12,7 +13,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::stream::BoxStream;
-use futures::{Stream, StreamExt};
+use futures::{FutureExt, Stream, StreamExt};
 use openraft::error::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{
     Backoff, NetBackoff, NetSnapshot, NetStreamAppend, NetTransferLeader, NetVote, RPCOption,
@@ -30,9 +31,12 @@ use quorate_raft_store::{
     Member, MemberId, SnapshotData, SnapshotMeta, SnapshotTransfers, TypeConfig, Vote,
 };
 use tokio::sync::watch;
+use tokio::time::Instant;
 
 use crate::clock::Clocks;
 use crate::handover::HandoverReasons;
+
+use prefixes::KnownPrefixes;
 
 pub use acks::{ReplicationAcks, SentRequest};
 
@@ -47,6 +51,15 @@ pub struct LinkError {
     pub reason: String,
     /// The member cannot be reached: worth a pause before the next try.
     pub unreachable: bool,
+}
+
+impl LinkError {
+    pub(crate) fn closed() -> Self {
+        Self {
+            reason: "the peer closed the stream".to_owned(),
+            unreachable: false,
+        }
+    }
 }
 
 /// What a short call is for.
@@ -78,6 +91,17 @@ pub trait MemberLink: Send + Sync + 'static {
         timeout: Duration,
     ) -> Result<BoxStream<'static, Result<Bytes, LinkError>>, LinkError>;
 
+    /// Sends one append without entries. It does not wait for other appends, or for earlier heartbeats.
+    async fn heartbeat(&self, body: Bytes, timeout: Duration) -> Result<Bytes, LinkError> {
+        let mut answers = self
+            .append(futures::stream::iter([body]).boxed(), timeout)
+            .await?;
+        answers
+            .next()
+            .await
+            .unwrap_or_else(|| Err(LinkError::closed()))
+    }
+
     /// Number of the first chunk of a snapshot that the other side needs. It may have kept earlier ones.
     async fn snapshot_progress(&self, _id: Bytes, _timeout: Duration) -> Result<u32, LinkError> {
         Ok(0)
@@ -93,10 +117,44 @@ pub trait MemberLink: Send + Sync + 'static {
     ) -> Result<Bytes, LinkError>;
 }
 
-/// Makes links.
+/// The last measurements of the round trip to a member.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct RoundTrip {
+    /// Their median, which includes the delays of busy hosts.
+    pub typical: Duration,
+    /// The shortest, which is close to that of the network alone.
+    pub shortest: Duration,
+}
+
+/// The state of the connection to a member.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Contact {
+    /// Whether the member has responded on a connection that is still open.
+    pub is_connected: bool,
+    /// The start of the last connection attempt, if that was refused: the member's process was not running then. A
+    /// timeout proves nothing, and is not recorded.
+    pub refused_at: Option<Instant>,
+    /// Zero before the first connection. It is kept while the member is down.
+    pub round_trip: RoundTrip,
+}
+
+/// The connections to the other members.
+#[async_trait]
 pub trait MemberLinks: Send + Sync + 'static {
-    /// A link to a member. Connections are opened by their first use.
+    /// A link to a member.
     fn link(&self, target: MemberId, member: &Member) -> Arc<dyn MemberLink>;
+
+    /// Stays connected to exactly these members from now on.
+    fn set_members(&self, _members: &[(MemberId, Member)]) {}
+
+    /// The state of the connection to a member.
+    fn contact(&self, member: MemberId) -> Contact;
+
+    /// Notifies when a connection is established or refused.
+    fn changes(&self) -> watch::Receiver<()>;
+
+    /// Whether the member's host accepts a connection in time. The kernel does so even if the process gets no CPU.
+    async fn accepts_connections(&self, member: MemberId, timeout: Duration) -> bool;
 }
 
 /// openraft's factory of connections.
@@ -104,6 +162,7 @@ pub trait MemberLinks: Send + Sync + 'static {
 pub struct MemberNetwork {
     links: Arc<dyn MemberLinks>,
     acks: Arc<ReplicationAcks>,
+    prefixes: Arc<KnownPrefixes>,
     handovers: Arc<HandoverReasons>,
     floor: Arc<watch::Sender<u64>>,
     chunk_bytes: usize,
@@ -132,6 +191,7 @@ impl MemberNetwork {
         Self {
             links,
             acks: Arc::default(),
+            prefixes: Arc::default(),
             handovers: Arc::default(),
             floor: Arc::new(watch::Sender::new(0)),
             chunk_bytes: 256 << 10,
@@ -151,6 +211,11 @@ impl MemberNetwork {
     /// The answers to requests that were sent over it.
     pub fn acks(&self) -> Arc<ReplicationAcks> {
         self.acks.clone()
+    }
+
+    /// The connections to the other members.
+    pub(crate) fn links(&self) -> Arc<dyn MemberLinks> {
+        self.links.clone()
     }
 
     /// Why leadership is handed over.
@@ -188,6 +253,7 @@ impl RaftNetworkFactory<TypeConfig> for MemberNetwork {
             target,
             link: self.links.link(target, node),
             acks: self.acks.clone(),
+            prefixes: self.prefixes.clone(),
             handovers: self.handovers.clone(),
             floor: self.floor.subscribe(),
             chunk_bytes: self.chunk_bytes,
@@ -203,6 +269,7 @@ pub struct RaftConnection {
     target: MemberId,
     link: Arc<dyn MemberLink>,
     acks: Arc<ReplicationAcks>,
+    prefixes: Arc<KnownPrefixes>,
     handovers: Arc<HandoverReasons>,
     floor: watch::Receiver<u64>,
     chunk_bytes: usize,
@@ -300,32 +367,17 @@ impl NetVote<TypeConfig> for RaftConnection {
         rpc: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> RpcResult<VoteResponse<TypeConfig>> {
-        self.ask(CallKind::Vote, &rpc, &option).await
-    }
-
-    async fn pre_vote(
-        &mut self,
-        rpc: VoteRequest<TypeConfig>,
-        option: RPCOption,
-    ) -> RpcResult<VoteResponse<TypeConfig>> {
-        self.ask(CallKind::PreVote, &rpc, &option).await
-    }
-}
-
-impl RaftConnection {
-    async fn ask(
-        &self,
-        kind: CallKind,
-        rpc: &VoteRequest<TypeConfig>,
-        option: &RPCOption,
-    ) -> RpcResult<VoteResponse<TypeConfig>> {
-        let body = codec::encode_vote_request(rpc);
-        let answer = self
-            .link
-            .call(kind, body, option.hard_ttl())
-            .await
-            .map_err(|error| rpc_error(&error))?;
-        codec::decode_vote_response(&answer).map_err(|error| malformed(&error))
+        let body = codec::encode_vote_request(&rpc);
+        let sent = self.acks.record_sent(rpc.vote.leader_id.term());
+        let answer = self.link.call(CallKind::Vote, body, option.hard_ttl());
+        let answer = answer.await.map_err(|error| rpc_error(&error))?;
+        let answer = codec::decode_vote_response(&answer).map_err(|error| malformed(&error))?;
+        if answer.vote_granted && answer.vote == rpc.vote {
+            // So the winner has its lease at once.
+            self.acks.record_answered(self.target, sent);
+            self.prefixes.record(self.target, &rpc, answer.last_log_id);
+        }
+        Ok(answer)
     }
 }
 
@@ -358,6 +410,20 @@ impl NetStreamAppend<TypeConfig> for RaftConnection {
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
     {
         Box::pin(async move {
+            // openraft paces its retries by delaying the first request, so nothing is opened before it.
+            let mut input = input.fuse();
+            let Some(first) = input.next().await else {
+                return Ok(futures::stream::empty().boxed());
+            };
+            let second = input.next().now_or_never();
+            if matches!(second, Some(None))
+                && let Some(matching) = self.prefixes.covers(self.target, &first)
+            {
+                return Ok(futures::stream::iter([Ok(Ok(Some(matching)))]).boxed());
+            }
+            let input =
+                futures::stream::iter([Some(first), second.flatten()].into_iter().flatten())
+                    .chain(input);
             let broken = Broken::default();
             let found = broken.clone();
             let reached = Arc::new(AtomicU64::new(0));
@@ -466,7 +532,6 @@ mod tests {
     use openraft::storage::{RaftSnapshotBuilder, RaftStateMachine};
     use quorate_raft_store::types::log_id;
     use quorate_raft_store::{Entry, EntryPayload, MemDisk, Membership, open_mem};
-    use tokio::time::Instant;
 
     use super::*;
     use crate::consensus::{AppendRequest, RaftCallError};
@@ -515,9 +580,22 @@ mod tests {
         }
     }
 
+    #[async_trait]
     impl MemberLinks for Arc<Taker> {
         fn link(&self, _: MemberId, _: &Member) -> Arc<dyn MemberLink> {
             self.clone()
+        }
+
+        fn contact(&self, _: MemberId) -> Contact {
+            Contact::default()
+        }
+
+        fn changes(&self) -> watch::Receiver<()> {
+            watch::channel(()).1
+        }
+
+        async fn accepts_connections(&self, _: MemberId, _: Duration) -> bool {
+            true
         }
     }
 

@@ -1,7 +1,8 @@
 //! The identity of the client behind a forwarded request. The receiving replica passes it to the leader, which does the
 //! authorization.
 //!
-//! Invariants: the identity is trusted only from a replica, authenticated by its certificate; a client's own claim is
+//! Invariants: the identity is trusted only from a replica, which the peer port has admitted or which has presented
+//! a replica's certificate; a client's own claim is
 //! never forwarded.
 
 use std::net::SocketAddr;
@@ -57,12 +58,6 @@ pub fn origin(extensions: &Extensions, headers: &HeaderMap) -> Option<CallOrigin
         return headers.get(headers::CALLER).and_then(read);
     }
     Some(direct.origin)
-}
-
-/// The client address that a forwarded request claims. It is not authenticated, so use it only for statistics.
-pub fn claimed_address(headers: &HeaderMap) -> Option<SocketAddr> {
-    headers.get(headers::FORWARDED)?;
-    read(headers.get(headers::CALLER)?)?.address
 }
 
 /// Writes the caller into the headers of a forwarded call, in place of what they claim.

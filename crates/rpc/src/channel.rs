@@ -123,7 +123,7 @@ pub async fn connect(address: &str, options: &ChannelOptions) -> Result<Channel,
 
 /// A connection that is opened by its first call, and again after it broke.
 pub fn connect_lazy(address: &str, options: &ChannelOptions) -> Result<Channel, ConnectError> {
-    Ok(lazy(endpoint(address, options)?, options))
+    Ok(lazy(&endpoint(address, options)?, options))
 }
 
 /// Like [`connect_lazy`], but it sends pings only while requests are in flight. For a process with thousands of
@@ -133,28 +133,24 @@ pub fn connect_lazy_without_idle_pings(
     options: &ChannelOptions,
 ) -> Result<Channel, ConnectError> {
     let endpoint = endpoint(address, options)?.keep_alive_while_idle(false);
-    Ok(lazy(endpoint, options))
+    Ok(lazy(&endpoint, options))
 }
 
-/// Like [`connect_lazy`], for the calls of many callers: one that does not read its answer delays none of the others.
-pub(crate) fn connect_shared(
-    address: &str,
-    options: &ChannelOptions,
-) -> Result<Channel, ConnectError> {
-    let endpoint = endpoint(address, options)?
+/// The flow control of a connection that carries the requests of many clients.
+pub(crate) fn shared(endpoint: Endpoint) -> Endpoint {
+    endpoint
         .initial_stream_window_size(SHARED_STREAM_WINDOW_BYTES)
-        .initial_connection_window_size(SHARED_CONNECTION_WINDOW_BYTES);
-    Ok(lazy(endpoint, options))
+        .initial_connection_window_size(SHARED_CONNECTION_WINDOW_BYTES)
 }
 
-fn lazy(endpoint: Endpoint, options: &ChannelOptions) -> Channel {
+pub(crate) fn lazy(endpoint: &Endpoint, options: &ChannelOptions) -> Channel {
     match &options.tls {
         None => endpoint.connect_lazy(),
         Some(tls) => endpoint.connect_with_connector_lazy(tls.connector(options.connect_timeout)),
     }
 }
 
-fn endpoint(address: &str, options: &ChannelOptions) -> Result<Endpoint, ConnectError> {
+pub(crate) fn endpoint(address: &str, options: &ChannelOptions) -> Result<Endpoint, ConnectError> {
     check_address(address)?;
     let uri = |scheme| {
         Uri::try_from(format!("{scheme}://{address}")).map_err(|_| ConnectError::Address {

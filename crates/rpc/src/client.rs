@@ -5,6 +5,10 @@
 //! sent but no response arrived. A non-idempotent request ([`Retry::IfNotApplied`]) is retried only if every earlier
 //! attempt was definitely not applied.
 //!
+//! Each request names the cluster that the client first reached, so an address that has passed to another cluster
+//! rejects it. The client switches to another cluster only if a majority of its endpoints belong to that one, as after a
+//! restore.
+//!
 //! Invariants: no request outlives its deadline; an attempt with an unknown outcome is always reported, even if later
 //! attempts are rejected.
 
@@ -227,6 +231,8 @@ pub struct RedirectInterceptor {
     accepts_stale: bool,
     timeout: Duration,
     token: Option<MetadataValue<Ascii>>,
+    /// The cluster that the request is meant for, once it is known.
+    cluster: Option<MetadataValue<Ascii>>,
     /// Set by a request that does more than read.
     writes: Arc<AtomicBool>,
 }
@@ -248,6 +254,10 @@ impl tonic::service::Interceptor for RedirectInterceptor {
                 headers::REDIRECT,
                 tonic::metadata::MetadataValue::from_static("1"),
             );
+        }
+        if let Some(cluster) = &self.cluster {
+            let metadata = request.metadata_mut();
+            metadata.insert(headers::CLUSTER, cluster.clone());
         }
         if !request.metadata().contains_key("grpc-timeout") {
             request.set_timeout(self.timeout);
@@ -329,7 +339,7 @@ impl Client {
     ///
     /// The leader is learnt from the `quorate-leader` metadata of a refusal or of any reply, and
     /// kept; while it is not known, the endpoints are tried in turn. After every address known was
-    /// tried once, the client backs off.
+    /// tried once, the client backs off. If the leader stays unreachable, a follower forwards the request.
     pub async fn call<T, F, Fut>(&self, retry: Retry, call: F) -> Result<T, ClientError>
     where
         F: Fn(LeaderChannel) -> Fut,
@@ -417,6 +427,7 @@ impl Client {
             accepts_stale: false,
             timeout: options.attempt_timeout,
             token: self.token_for(endpoint).await,
+            cluster: None,
             writes: Arc::default(),
         };
         Ok(InterceptedService::new(channel, interceptor))

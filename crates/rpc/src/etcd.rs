@@ -28,10 +28,14 @@ pub use overload::OverloadLayer;
 
 /// How long a call waits for a leader at most. etcd gives up after as long.
 pub const PATIENCE: Duration = Duration::from_secs(7);
-/// Pause before a call is made again: a leader that was just lost is still known as one for a moment.
-const PAUSE: Duration = Duration::from_millis(30);
 /// Metadata of a caller that would rather be refused than wait while there is no leader.
 const HAS_LEADER: &str = "hasleader";
+
+/// The pause before the next attempt of a request that began at `started`. A replica learns of a lost leader a few
+/// milliseconds after a request fails, so the first pauses are short.
+pub fn retry_pause(started: Instant) -> Duration {
+    (started.elapsed() / 8).clamp(Duration::from_millis(1), Duration::from_millis(30))
+}
 
 /// Maps errors to the statuses that etcd's clients expect.
 #[derive(Clone, Copy)]
@@ -50,24 +54,35 @@ impl ErrorMapper {
     }
 }
 
+/// What the etcd port can do for its clients.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Availability {
+    /// There is a leader, or an election is expected to produce one.
+    Open,
+    /// A majority of the voters is known to be down. Streams that require a leader end; other requests still wait.
+    NoQuorum,
+    /// Clients should use another replica. No request waits any more.
+    Closed,
+}
+
 /// The layer. It goes around the one that forwards.
 #[derive(Clone)]
 pub struct EtcdLayer {
     leadership: Arc<dyn Leadership>,
-    serves: watch::Receiver<bool>,
+    service: watch::Receiver<Availability>,
     errors: ErrorMapper,
 }
 
 impl EtcdLayer {
-    /// The layer of a replica; `leadership` knows the leader. Once `serves` is false, no call waits any more.
+    /// The layer of a replica; `leadership` knows the leader.
     pub fn new(
         leadership: Arc<dyn Leadership>,
-        serves: watch::Receiver<bool>,
+        service: watch::Receiver<Availability>,
         errors: ErrorMapper,
     ) -> Self {
         Self {
             leadership,
-            serves,
+            service,
             errors,
         }
     }
@@ -77,18 +92,20 @@ impl EtcdLayer {
         self.leadership.leader() == LeaderLocation::Unknown && !silence().is_zero()
     }
 
-    /// Waits for a leader; false when time is up or the port closes.
-    async fn next_leader(&mut self, until: Instant) -> bool {
+    /// Pauses, and waits for a leader; false when time is up or the port closes.
+    async fn next_leader(&mut self, pause: Duration, until: Instant) -> bool {
         let Self {
-            leadership, serves, ..
+            leadership,
+            service,
+            ..
         } = self;
         let leader = async {
-            sleep(PAUSE).await;
+            sleep(pause).await;
             leadership.settled().await;
         };
         tokio::select! {
             settled = timeout_at(until, leader) => settled.is_ok(),
-            _ = serves.wait_for(|serves| !serves) => false,
+            _ = service.wait_for(|now| *now == Availability::Closed) => false,
         }
     }
 }
@@ -135,7 +152,7 @@ where
             let inner = take_ready(&mut self.inner);
             return Either::Right(Box::pin(until_led(self.layer.clone(), inner, request)));
         }
-        let serves = needs_leader.then(|| self.layer.serves.clone());
+        let service = needs_leader.then(|| self.layer.service.clone());
         let timeout = request
             .headers()
             .get("grpc-timeout")
@@ -145,9 +162,9 @@ where
         let answer = self.inner.call(request);
         Either::Right(Box::pin(async move {
             let answer = to_etcd_response(answer.await?, uri.path(), errors);
-            let is_limited = serves.is_some() || deadline.is_some();
+            let is_limited = service.is_some() || deadline.is_some();
             Ok(match is_limited && Call::to(uri.path()).answers_stream {
-                true => answer.map(|body| end_with(body, stream_end(serves, deadline, errors))),
+                true => answer.map(|body| end_with(body, stream_end(service, deadline, errors))),
                 false => answer,
             })
         }))
@@ -156,12 +173,13 @@ where
 
 /// Waits until a stream must end: at its deadline, or when a replica that had to have a leader cannot serve.
 async fn stream_end(
-    serves: Option<watch::Receiver<bool>>,
+    service: Option<watch::Receiver<Availability>>,
     deadline: Option<Instant>,
     errors: ErrorMapper,
 ) -> Status {
     // An error means that the port closes, which ends the stream, too.
-    let unserved = async { Some(serves?.wait_for(|serves| !serves).await.is_ok()) };
+    let is_leaderless = |now: &Availability| *now != Availability::Open;
+    let unserved = async { Some(service?.wait_for(is_leaderless).await.is_ok()) };
     let late = async {
         sleep_until(deadline?).await;
         Some(())
@@ -182,7 +200,8 @@ async fn until_led<S>(
 where
     S: Service<Request<Body>, Response = Response<Body>>,
 {
-    let until = Instant::now() + deadline_of(request.headers()).min(PATIENCE);
+    let started = Instant::now();
+    let until = started + deadline_of(request.headers()).min(PATIENCE);
     let (head, body) = request.into_parts();
     let body = match read_body(body).await {
         Ok(body) => body,
@@ -191,7 +210,8 @@ where
     loop {
         let call = Request::from_parts(head.clone(), Body::new(Full::new(body.clone())));
         let answer = inner.ready().await?.call(call).await?;
-        if !met_no_leader(answer.headers()) || !layer.next_leader(until).await {
+        if !met_no_leader(answer.headers()) || !layer.next_leader(retry_pause(started), until).await
+        {
             return Ok(to_etcd_response(answer, head.uri.path(), layer.errors));
         }
     }

@@ -1,6 +1,6 @@
-//! How a follower handles requests that need the leader. It forwards them one hop, or returns the leader's address if
-//! the client asks for a redirect. It serves many reads locally after catching up with the leader (`ReadIndex`; see
-//! `own_answer.rs`).
+//! How a follower handles requests that need the leader. It forwards them to the leader's peer port, or returns the
+//! leader's client address if the client asks for a redirect. It serves many reads locally after catching up with the
+//! leader (`ReadIndex`; see `own_answer.rs`).
 //!
 //! While there is no leader, requests wait briefly, because most elections finish before a client would retry. Once it
 //! is clear that no leader is reachable, reads are served from local state to clients that accept stale data
@@ -10,6 +10,7 @@
 //! having had no effect; every forwarded request has a deadline.
 
 mod connections;
+mod link;
 mod own_answer;
 
 use std::future::Future;
@@ -22,29 +23,24 @@ use bytes::Bytes;
 use http::{HeaderMap, HeaderValue};
 use http_body_util::{BodyExt, Full, Limited};
 use quorate_runtime::Opaque;
+use tonic::Status;
 use tonic::body::Body;
-use tonic::transport::Channel;
-use tonic::{Code as GrpcCode, Status};
 use tower::{Layer, Service, ServiceExt};
 
 use crate::answer_wait::{self, GivenUp};
 use crate::audit::{Audit, Auditor};
 use crate::calls::{AnsweredBy, Call, USUAL_TIMEOUT};
-use crate::channel::{self, ChannelOptions, ConnectError};
-use crate::client::is_connect_error;
+use crate::channel;
 use crate::json::HttpUri;
-use crate::proto::quorate::peer::{ForwardedAnswer, ForwardedCall};
 use crate::ready::take_ready;
-use crate::relay::{
-    RelayError, RelayLink, answer_of, call_of, message_of, request_of, response_of,
-};
+use crate::relay::{call_of, message_of};
 use crate::stale::FromMemory;
 use crate::status::{Code, not_applied, to_grpc, with_leader};
 use crate::tls::Caller;
 use crate::{call_origin, headers};
-use connections::LeaderConnections;
 use own_answer::OwnAnswer;
 
+pub use link::ForwardLink;
 pub use own_answer::CaughtUp;
 
 /// How long a call waits for a leader: about as long as an election takes.
@@ -52,8 +48,6 @@ const SETTLE_TIMEOUT: Duration = Duration::from_millis(400);
 /// Time without a leader after which calls are answered from this replica's own state. An election takes less, even on
 /// a busy machine.
 const STALE_AFTER: Duration = Duration::from_secs(2);
-/// Larger requests are sent alone: they would delay those that share a message with them.
-const BUNDLED_BYTES_MAX: usize = 256 << 10;
 
 /// Where the leader is, as a replica knows at this moment.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -61,12 +55,27 @@ pub enum LeaderLocation {
     /// This replica leads, or it says itself why it does not serve.
     Here,
     /// Another replica leads.
-    There {
-        /// Where clients reach it, `host:port`.
-        client_addr: String,
-    },
+    There(Leader),
     /// Nobody is known to serve as the leader.
     Unknown,
+}
+
+/// Another replica that leads.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Leader {
+    /// Its node ID.
+    pub id: u64,
+    /// Where clients reach it, `host:port`.
+    pub client_addr: String,
+}
+
+/// The connections to other replicas.
+pub trait ForwardLinks: Send + Sync {
+    /// The link to this leader. It must not block.
+    ///
+    /// # Errors
+    /// Why there is no connection to it.
+    fn link(&self, leader: &Leader) -> Result<Arc<ForwardLink>, Status>;
 }
 
 /// See [`Leadership::settled`].
@@ -105,25 +114,7 @@ struct Shared {
     /// Whether callers that do not say what they accept get stale answers while nobody leads.
     stale_reads: bool,
     auditor: Option<Arc<dyn Auditor>>,
-    options: ChannelOptions,
-    connections: LeaderConnections,
-    /// The stream to the leader that got the last call.
-    link: Mutex<Option<Linked>>,
-}
-
-/// A stream to a leader over a connection of its own: on a shared one, answers that nobody reads could block it.
-struct Linked {
-    leader: String,
-    channel: Channel,
-    link: Arc<RelayLink>,
-}
-
-impl Drop for Shared {
-    fn drop(&mut self) {
-        if let Some(linked) = &*hold(&self.link) {
-            linked.link.close();
-        }
-    }
+    links: Arc<dyn ForwardLinks>,
 }
 
 fn hold<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -131,20 +122,20 @@ fn hold<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl ForwardLayer {
-    /// Forwards to the leader that `leadership` names, over connections with these settings. `stale_reads`: callers
-    /// that do not say what they accept get stale answers while nobody leads.
+    /// Forwards to the leader that `leadership` names. `stale_reads`: callers that do not say what they accept get stale
+    /// answers while nobody leads.
     pub fn new(
         leadership: Arc<dyn Leadership>,
-        options: ChannelOptions,
+        links: Arc<dyn ForwardLinks>,
         stale_reads: bool,
     ) -> Self {
-        Self::audited(leadership, options, stale_reads, None)
+        Self::audited(leadership, links, stale_reads, None)
     }
 
     /// The same for a replica that keeps an audit trail of the requests that it executes.
     pub fn audited(
         leadership: Arc<dyn Leadership>,
-        options: ChannelOptions,
+        links: Arc<dyn ForwardLinks>,
         stale_reads: bool,
         auditor: Option<Arc<dyn Auditor>>,
     ) -> Self {
@@ -153,28 +144,29 @@ impl ForwardLayer {
                 leadership,
                 stale_reads,
                 auditor,
-                options,
-                connections: LeaderConnections::default(),
-                link: Mutex::default(),
+                links,
             }),
         }
     }
 
-    /// Has the leader at this address answer a call whose work is short and whose request and answer are small. Such
-    /// calls leave together. Returns the message of the answer, framed as in a gRPC call.
+    /// Forwards a request whose work is short and whose messages are small. Such requests are sent in batches. Returns
+    /// the response message, with gRPC framing.
     ///
     /// # Errors
-    /// As for any other call that is forwarded.
+    /// As for any other forwarded request.
     pub async fn forward_small(
         &self,
-        leader: &str,
+        leader: &Leader,
         caller: &Caller,
         request: &http::Request<Bytes>,
     ) -> Result<Bytes, Status> {
         let call = Call::to(request.uri().path());
         let (mut head, body) = request.clone().into_parts();
-        let timeout = mark_forwarded(call, true, Some(caller), &mut head.headers);
-        let answer = pin!(self.shared.exchange(leader, call_of(&head, body)));
+        let timeout = mark_forwarded(call, Some(caller), &mut head.headers);
+        let answer = pin!(async {
+            let link = self.shared.links.link(leader).map_err(Failure::Unsent)?;
+            link.exchange(call_of(&head, body)).await
+        });
         let answer = self.shared.while_it_leads(leader, timeout, answer).await;
         message_of(answer.map_err(|failure| failure.status(leader, call.only_reads))?)
     }
@@ -200,8 +192,10 @@ pub struct Forward<S> {
 
 /// Why a forwarded call has no answer.
 enum Failure {
-    /// It never left, or the leader itself refuses it.
+    /// It is malformed.
     Refused(Status),
+    /// It was never sent.
+    Unsent(Status),
     /// There was none in time.
     TimedOut,
     /// The leader was lost after the call was sent.
@@ -209,12 +203,17 @@ enum Failure {
 }
 
 impl Failure {
-    fn status(self, leader: &str, only_reads: bool) -> Status {
+    fn status(self, leader: &Leader, only_reads: bool) -> Status {
+        let leader = format!("the leader (node {})", leader.id);
         let (code, text) = match self {
             Self::Refused(status) => return status,
+            Self::Unsent(reason) => {
+                let text = format!("cannot reach {leader}: {}", reason.message());
+                return not_applied(to_grpc(Code::ServiceUnavailable, text));
+            }
             Self::TimedOut => (
                 Code::Timeout,
-                format!("no response from the leader at {leader} before the deadline"),
+                format!("no response from {leader} before the deadline"),
             ),
             Self::Lost(reason) => {
                 let effect = if only_reads {
@@ -222,7 +221,7 @@ impl Failure {
                 } else {
                     ", the request may have been applied"
                 };
-                let text = format!("lost the leader at {leader}{effect}: {}", reason.message());
+                let text = format!("lost {leader}{effect}: {}", reason.message());
                 (Code::ServiceUnavailable, text)
             }
         };
@@ -236,16 +235,12 @@ impl From<Status> for Failure {
     }
 }
 
-type Forwarded = Result<http::Response<Body>, Failure>;
-
 enum Route {
     Pass,
     /// To be answered here, from this replica's own state.
     FromMemory,
     Refuse(Status),
-    Forward {
-        client_addr: String,
-    },
+    Forward(Leader),
 }
 
 impl Shared {
@@ -271,21 +266,25 @@ impl Shared {
                 let is_time = || self.leadership.leaderless_for() >= STALE_AFTER;
                 return (accepts && is_time()).then_some(Route::FromMemory);
             }
-            LeaderLocation::There { client_addr } if headers.contains_key(headers::FORWARDED) => {
+            LeaderLocation::There(Leader { client_addr, .. })
+                if headers.contains_key(headers::FORWARDED) =>
+            {
                 let status = to_grpc(
                     Code::ServiceUnavailable,
                     format!("not the leader any more; the leader is at {client_addr}; try again"),
                 );
                 Route::Refuse(not_applied(with_leader(status, &client_addr)))
             }
-            LeaderLocation::There { client_addr } if headers.contains_key(headers::REDIRECT) => {
+            LeaderLocation::There(Leader { client_addr, .. })
+                if headers.contains_key(headers::REDIRECT) =>
+            {
                 let status = to_grpc(
                     Code::ServiceUnavailable,
                     format!("not the leader; the leader is at {client_addr}"),
                 );
                 Route::Refuse(not_applied(with_leader(status, &client_addr)))
             }
-            LeaderLocation::There { client_addr } => Route::Forward { client_addr },
+            LeaderLocation::There(leader) => Route::Forward(leader),
         })
     }
 
@@ -298,22 +297,23 @@ impl Shared {
 
     async fn forward(
         &self,
-        leader: &str,
+        leader: &Leader,
         mut request: http::Request<Body>,
     ) -> Result<http::Response<Body>, Status> {
         let call = Call::to(request.uri().path());
         let caller = request.extensions_mut().remove::<Caller>();
         let headers = request.headers_mut();
-        let timeout = mark_forwarded(call, call.is_brief, caller.as_ref(), headers);
+        let timeout = mark_forwarded(call, caller.as_ref(), headers);
         if call.path.starts_with("/etcdserverpb.KV/") {
             headers.insert(crate::headers::APPLIED, http::HeaderValue::from_static("?"));
         }
         let answer = pin!(async {
+            let link = self.links.link(leader).map_err(Failure::Unsent)?;
             if call.is_brief {
-                self.send_in_bundle(leader, request).await
+                link.send_in_bundle(request).await
             } else {
                 let request = read_ahead(request).await?;
-                Box::pin(self.send_alone(leader, request)).await
+                Box::pin(link.send_alone(request)).await
             }
         });
         self.while_it_leads(leader, timeout, answer)
@@ -325,7 +325,7 @@ impl Shared {
     /// answer, and the caller should ask its successor, if there is one.
     async fn while_it_leads<T>(
         &self,
-        leader: &str,
+        leader: &Leader,
         timeout: Duration,
         answer: Pin<&mut impl Future<Output = Result<T, Failure>>>,
     ) -> Result<T, Failure> {
@@ -341,116 +341,23 @@ impl Shared {
             })
     }
 
-    fn is_replaced(&self, leader: &str) -> bool {
+    fn is_replaced(&self, leader: &Leader) -> bool {
         match self.leadership.leader() {
             LeaderLocation::Here => true,
-            LeaderLocation::There { client_addr } => client_addr != leader,
+            LeaderLocation::There(now) => now.id != leader.id,
             LeaderLocation::Unknown => !self.leadership.leaderless_for().is_zero(),
         }
-    }
-
-    /// Sends a call over the stream that all brief calls share, or alone if it is large.
-    async fn send_in_bundle(&self, leader: &str, request: http::Request<Body>) -> Forwarded {
-        let (head, body) = request.into_parts();
-        let call = call_of(&head, read_body(body).await?);
-        if call.body.len() > BUNDLED_BYTES_MAX {
-            return Box::pin(self.send_alone(leader, request_of(call)?)).await;
-        }
-        self.exchange(leader, call).await.map(response_of)
-    }
-
-    /// Sends a call over that stream, or alone if the leader has none.
-    async fn exchange(
-        &self,
-        leader: &str,
-        call: ForwardedCall,
-    ) -> Result<ForwardedAnswer, Failure> {
-        let link = self.link(leader)?;
-        let lost = match link.call(call).await {
-            Ok(answer) => return Ok(answer),
-            Err(lost) => lost,
-        };
-        let failure = match *lost {
-            RelayError::Unsent(call, reason) if reason.code() == GrpcCode::Unimplemented => {
-                let answer = Box::pin(self.send_alone(leader, request_of(call)?)).await?;
-                return Ok(answer_of(0, answer).await);
-            }
-            RelayError::Unsent(_, reason) => {
-                tracing::debug!(%leader, error = %reason, "forwarding failed");
-                Failure::Refused(unsent(leader, &reason))
-            }
-            RelayError::Unknown(reason) => {
-                tracing::debug!(%leader, error = %reason, "lost the leader");
-                Failure::Lost(reason)
-            }
-        };
-        if link.is_closed() {
-            // Its connection may be dead.
-            hold(&self.link).take_if(|linked| Arc::ptr_eq(&linked.link, &link));
-        }
-        Err(failure)
-    }
-
-    /// Sends a call by itself.
-    async fn send_alone(&self, leader: &str, request: http::Request<Body>) -> Forwarded {
-        let connection = self.connections.take(leader, &self.options);
-        let connection = connection.map_err(unusable)?;
-        let channel = connection.channel();
-        let answer = async {
-            let ready = channel.ready_oneshot().await?;
-            ready.oneshot(request).await
-        };
-        let error = match answer.await {
-            Ok(response) => return Ok(connection.hold_for_answer(response)),
-            Err(error) => Status::from_error(error.into()),
-        };
-        self.connections.give_up(leader, &connection);
-        tracing::debug!(%leader, %error, "forwarding failed");
-        Err(if is_connect_error(&error) {
-            Failure::Refused(unsent(leader, &error))
-        } else if error.code() == GrpcCode::Cancelled {
-            Failure::TimedOut
-        } else {
-            Failure::Lost(error)
-        })
-    }
-
-    /// The stream to this leader; one to another leader is closed.
-    fn link(&self, leader: &str) -> Result<Arc<RelayLink>, Status> {
-        let mut current = hold(&self.link);
-        let known = current.as_ref().filter(|linked| linked.leader == leader);
-        let channel = match known {
-            Some(linked) if !linked.link.is_closed() => return Ok(linked.link.clone()),
-            // A leader without bundles ends only the stream.
-            Some(linked) => linked.channel.clone(),
-            None => channel::connect_lazy(leader, &self.options).map_err(unusable)?,
-        };
-        let link = RelayLink::open(channel.clone());
-        let before = current.replace(Linked {
-            leader: leader.to_owned(),
-            channel,
-            link: link.clone(),
-        });
-        if let Some(before) = before {
-            before.link.close();
-        }
-        Ok(link)
     }
 }
 
 /// Marks a call as forwarded, and says whom it is made for. Returns how long its answer may take.
-fn mark_forwarded(
-    call: &Call,
-    is_brief: bool,
-    caller: Option<&Caller>,
-    headers: &mut HeaderMap,
-) -> Duration {
-    // For a brief call, the leader only needs to know whose certificate was shown.
-    let told = caller.filter(|caller| !is_brief || !caller.name.is_empty());
-    call_origin::set_origin(headers, told);
+fn mark_forwarded(call: &Call, caller: Option<&Caller>, headers: &mut HeaderMap) -> Duration {
+    call_origin::set_origin(headers, caller);
     headers.insert(headers::FORWARDED, HeaderValue::from_static("1"));
     // The connection sets its own authority; this header named this replica.
     headers.remove(http::header::HOST);
+    // Only the link may bind a request to a member.
+    headers.remove(headers::ROUTE);
     let asked = headers.get("grpc-timeout").and_then(parse_timeout);
     let timeout = asked.unwrap_or(call.timeout);
     if asked.is_none()
@@ -492,31 +399,19 @@ pub(crate) async fn read_body(body: Body) -> Result<Bytes, Status> {
 pub fn is_from_replica(request: &http::Request<Body>) -> bool {
     match request.extensions().get::<Caller>() {
         Some(caller) if caller.was_asked => caller.is_peer,
-        _ => {
-            request.uri().path() == crate::relay::PATH
-                || request.headers().contains_key(headers::FORWARDED)
-        }
+        _ => is_forwarded(request),
     }
+}
+
+/// Whether a request claims to be forwarded by a replica, alone or as a stream of requests.
+pub fn is_forwarded(request: &http::Request<Body>) -> bool {
+    request.uri().path() == crate::relay::PATH || request.headers().contains_key(headers::FORWARDED)
 }
 
 fn no_leader() -> Status {
     not_applied(to_grpc(
         Code::ServiceUnavailable,
         "no leader: an election is in progress, or there is no quorum; try again",
-    ))
-}
-
-fn unusable(error: ConnectError) -> Status {
-    not_applied(to_grpc(
-        Code::ServiceInternal,
-        format!("the leader's client address cannot be used: {error}"),
-    ))
-}
-
-fn unsent(leader: &str, reason: &Status) -> Status {
-    not_applied(to_grpc(
-        Code::ServiceUnavailable,
-        format!("cannot reach the leader at {leader}: {}", reason.message()),
     ))
 }
 
@@ -578,9 +473,9 @@ where
         let mut inner = take_ready(&mut self.inner);
         Box::pin(async move {
             if asked.answered_by == AnsweredBy::AnyReplica
-                && let Some(Route::Forward { client_addr }) = &route
+                && let Some(Route::Forward(leader)) = &route
             {
-                let answer = shared.answer_here(&mut inner, client_addr, request);
+                let answer = shared.answer_here(&mut inner, leader, request);
                 match answer.await? {
                     OwnAnswer::Given(answer) => return Ok(answer),
                     OwnAnswer::LeftToLeader(same) => request = same,
@@ -604,7 +499,7 @@ where
                     return inner.ready().await?.call(request).await;
                 }
                 Route::Refuse(status) => Err(status),
-                Route::Forward { client_addr } => shared.forward(&client_addr, request).await,
+                Route::Forward(leader) => shared.forward(&leader, request).await,
             };
             Ok(answer.unwrap_or_else(Status::into_http))
         })

@@ -4,6 +4,12 @@
 pub const REDIRECT: &str = "quorate-redirect";
 /// Request: a follower has forwarded this call already; it must not be forwarded again.
 pub const FORWARDED: &str = "quorate-forwarded";
+/// Request: marks a forwarded request on the peer port, and names its cluster, sender and receiver as
+/// `CLUSTER/FROM/TO`. Any other replica rejects it.
+pub const ROUTE: &str = "quorate-route";
+/// Request: the ID of the cluster that it is meant for; a replica of another cluster rejects it. Response: the ID of
+/// the replica's cluster, if the request accepts redirects and named no cluster or another one.
+pub const CLUSTER: &str = "quorate-cluster";
 /// Request: whom a replica forwards it for, address and name of certificate; ignored from anybody but a
 /// replica.
 pub const CALLER: &str = "quorate-caller";

@@ -15,6 +15,7 @@ pub mod channel;
 pub mod client;
 mod codec;
 mod connection_handle;
+mod dialer;
 mod ending_body;
 pub mod etcd;
 mod fair_turn;
@@ -53,8 +54,9 @@ pub use client::{
 };
 pub use codec::MessageCodec;
 pub use connection_handle::{ConnectionHandle, ConnectionHandles, WatchShare};
+pub use dialer::Dialer;
 pub use ending_body::end_with;
-pub use forward::{ForwardLayer, LeaderLocation, Leadership};
+pub use forward::{ForwardLayer, ForwardLink, ForwardLinks, LeaderLocation, Leadership};
 pub use json::JsonLayer;
 pub use peer::PeerLink;
 pub use port::serve_port;

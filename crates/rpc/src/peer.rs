@@ -1,9 +1,11 @@
 //! The client side of the peer protocol. Message bodies are opaque here; the Raft storage crate encodes and decodes
 //! them.
 //!
-//! A link uses three connections, so that a large append or a snapshot transfer never delays a heartbeat or a vote.
+//! A link has a connection for each kind of traffic, so that a large append, a snapshot or a forwarded request never
+//! delays a heartbeat or a vote.
 
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -11,10 +13,15 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use futures::{FutureExt, Stream, StreamExt};
+use http::HeaderValue;
+use tokio::runtime::Handle;
+use tokio::sync::Notify;
 use tonic::transport::Channel;
 use tonic::{Request, Status};
 
-use crate::channel::{self, ChannelOptions, ConnectError, MAX_DECODE_BYTES, MAX_ENCODE_BYTES};
+use crate::channel::{self, ChannelOptions, MAX_DECODE_BYTES, MAX_ENCODE_BYTES};
+use crate::dialer::Dialer;
+use crate::forward::ForwardLink;
 use crate::proto::quorate::peer::{
     ActivityRequest, ActivityResponse, HealthRequest, HealthResponse, HelloRequest, HelloResponse,
     JoinRequest, PeerRequest, ReadIndexRequest, ReadIndexResponse, RecordRequest,
@@ -23,34 +30,116 @@ use crate::proto::quorate::peer::{
 };
 pub use crate::proto::quorate::peer::{PeerCall, Route};
 
+/// Resolves to the responses of an append stream, once the other replica has accepted it.
+pub type Opening = BoxFuture<'static, Result<BoxStream<'static, Result<Bytes, Status>>, Status>>;
+
 /// From one replica to another. Cheap to clone; clones share the connections.
-#[derive(Clone, Debug)]
-pub struct PeerLink {
+#[derive(Clone)]
+pub struct PeerLink(Arc<Connections>);
+
+struct Connections {
     route: Route,
-    calls: PeerClient<Channel>,
+    /// Votes, heartbeats and health.
+    control: PeerClient<Channel>,
     appends: PeerClient<Channel>,
-    snapshots: PeerClient<Channel>,
+    /// Small requests on behalf of clients.
+    questions: PeerClient<Channel>,
+    /// Snapshots and long lists. It connects only when it is used.
+    bulk: PeerClient<Channel>,
+    forward: Arc<ForwardLink>,
+    control_closed: Arc<Notify>,
+    other_closed: Arc<Notify>,
+}
+
+impl Route {
+    /// The value of the header [`ROUTE`](crate::headers::ROUTE).
+    pub(crate) fn to_header(&self) -> Option<HeaderValue> {
+        HeaderValue::try_from(format!("{}/{}/{}", self.cluster_id, self.from, self.to)).ok()
+    }
+
+    /// Parses that header.
+    pub fn from_header(value: &HeaderValue) -> Option<Self> {
+        let mut parts = value.to_str().ok()?.rsplitn(3, '/');
+        let (to, from) = (parts.next()?.parse().ok()?, parts.next()?.parse().ok()?);
+        let cluster_id = parts.next()?.to_owned();
+        Some(Self {
+            cluster_id,
+            from,
+            to,
+        })
+    }
 }
 
 impl PeerLink {
-    /// A link to the peer address `host:port` of the replica `route.to`. The connections are
-    /// opened by their first use, and again after they broke.
-    pub fn new(
-        route: Route,
-        address: &str,
-        options: &ChannelOptions,
-    ) -> Result<Self, ConnectError> {
-        Ok(Self {
+    /// A link to the peer port of the replica `route.to`. Each connection opens on first use, and again after it has
+    /// closed. Those for clients' requests run in `requests`, the others in the current runtime.
+    pub fn new(route: Route, dialer: &Dialer, requests: &Handle) -> Self {
+        let (control_closed, other_closed) = (Arc::default(), Arc::default());
+        let control = client(dialer.channel(&control_closed));
+        let appends = client(dialer.channel(&other_closed));
+        let bulk = client(dialer.channel(&Arc::default()));
+        let _entered = requests.enter();
+        let forward = ForwardLink::to_peer_port(&route, dialer, &other_closed);
+        Self(Arc::new(Connections {
             route,
-            calls: client(address, options)?,
-            appends: client(address, options)?,
-            snapshots: client(address, options)?,
-        })
+            control,
+            appends,
+            questions: client(dialer.channel(&other_closed)),
+            bulk,
+            forward: Arc::new(forward),
+            control_closed,
+            other_closed,
+        }))
+    }
+
+    /// Asks who responds, on the connection for votes and heartbeats.
+    pub async fn hello(&self, timeout: Duration) -> Result<HelloResponse, Status> {
+        self.hello_on(&self.0.control, timeout).await
+    }
+
+    async fn hello_on(
+        &self,
+        client: &PeerClient<Channel>,
+        timeout: Duration,
+    ) -> Result<HelloResponse, Status> {
+        let request = HelloRequest {
+            route: Some(self.0.route.clone()),
+        };
+        let mut client = client.clone();
+        let answer = client.hello(with_timeout(request, timeout));
+        Ok(in_time(timeout, answer).await?.into_inner())
+    }
+
+    /// Opens the connections for replication and for reads, so that their first request needs no handshake.
+    pub async fn warm_up(&self, timeout: Duration) -> Result<(), Status> {
+        let Connections {
+            appends, questions, ..
+        } = &*self.0;
+        tokio::try_join!(
+            self.hello_on(appends, timeout),
+            self.hello_on(questions, timeout)
+        )
+        .map(drop)
+    }
+
+    /// Waits until the connection for votes and heartbeats closes. For one caller.
+    pub async fn control_closed(&self) {
+        self.0.control_closed.notified().await;
+    }
+
+    /// Waits until a connection for replication, reads or forwarding closes. For one caller.
+    pub async fn other_closed(&self) {
+        self.0.other_closed.notified().await;
+    }
+
+    /// Forwards clients' requests to the other replica.
+    pub fn forward(&self) -> &Arc<ForwardLink> {
+        &self.0.forward
     }
 
     /// Who calls whom.
     pub fn route(&self) -> &Route {
-        &self.route
+        &self.0.route
     }
 
     /// One short call: a vote, a heartbeat, a transfer of leadership.
@@ -60,8 +149,8 @@ impl PeerLink {
         body: Bytes,
         timeout: Duration,
     ) -> Result<Bytes, Status> {
-        let request = with_timeout(request(&self.route, kind, body), timeout);
-        let mut client = self.calls.clone();
+        let request = with_timeout(request(&self.0.route, kind, body), timeout);
+        let mut client = self.0.control.clone();
         Ok(in_time(timeout, client.call(request))
             .await?
             .into_inner()
@@ -71,9 +160,9 @@ impl PeerLink {
     /// Asks how the other replica's disk and state are.
     pub async fn health(&self, timeout: Duration) -> Result<HealthResponse, Status> {
         let request = HealthRequest {
-            route: Some(self.route.clone()),
+            route: Some(self.0.route.clone()),
         };
-        let mut client = self.calls.clone();
+        let mut client = self.0.control.clone();
         let answer = client.health(with_timeout(request, timeout));
         Ok(in_time(timeout, answer).await?.into_inner())
     }
@@ -81,9 +170,9 @@ impl PeerLink {
     /// Asks the leader for the log index to apply here before reading what was acknowledged before this call.
     pub async fn read_index(&self, timeout: Duration) -> Result<ReadIndexResponse, Status> {
         let request = ReadIndexRequest {
-            route: Some(self.route.clone()),
+            route: Some(self.0.route.clone()),
         };
-        let mut client = self.calls.clone();
+        let mut client = self.0.questions.clone();
         let answer = client.read_index(with_timeout(request, timeout));
         Ok(in_time(timeout, answer).await?.into_inner())
     }
@@ -92,10 +181,10 @@ impl PeerLink {
     /// such lease.
     pub async fn renew_lease(&self, lease_id: i64, timeout: Duration) -> Result<i64, Status> {
         let request = RenewLeaseRequest {
-            route: Some(self.route.clone()),
+            route: Some(self.0.route.clone()),
             lease_id,
         };
-        let mut client = self.calls.clone();
+        let mut client = self.0.questions.clone();
         let answer = client.renew_lease(with_timeout(request, timeout));
         Ok(in_time(timeout, answer).await?.into_inner().ttl_seconds)
     }
@@ -106,22 +195,71 @@ impl PeerLink {
         mut request: WithdrawRequest,
         timeout: Duration,
     ) -> Result<(), Status> {
-        request.route = Some(self.route.clone());
-        let mut client = self.calls.clone();
+        request.route = Some(self.0.route.clone());
+        let mut client = self.0.questions.clone();
         let answer = client.withdraw(with_timeout(request, timeout));
         in_time(timeout, answer).await.map(drop)
     }
 
-    /// Opens a pipeline of appends: the answers come in the order of the requests. `timeout` is
-    /// for opening it; the caller watches over the answers.
-    pub fn append_stream(
+    /// Asks whether this replica is still a member.
+    pub async fn standing(
+        &self,
+        mut request: StandingRequest,
+        timeout: Duration,
+    ) -> Result<StandingResponse, Status> {
+        request.route = Some(self.0.route.clone());
+        let mut client = self.0.control.clone();
+        let answer = client.standing(with_timeout(request, timeout));
+        Ok(in_time(timeout, answer).await?.into_inner())
+    }
+
+    /// Has the leader add a record to the audit trail. Returns its number there.
+    pub async fn record(
+        &self,
+        mut request: RecordRequest,
+        timeout: Duration,
+    ) -> Result<u64, Status> {
+        request.route = Some(self.0.route.clone());
+        let mut client = self.0.questions.clone();
+        let answer = client.record(with_timeout(request, timeout));
+        Ok(in_time(timeout, answer).await?.into_inner().number)
+    }
+
+    /// Asks what the other replica's etcd clients do.
+    pub async fn activity(
+        &self,
+        mut request: ActivityRequest,
+        timeout: Duration,
+    ) -> Result<ActivityResponse, Status> {
+        request.route = Some(self.0.route.clone());
+        let mut client = self.0.bulk.clone();
+        let answer = client.activity(with_timeout(request, timeout));
+        Ok(in_time(timeout, answer).await?.into_inner())
+    }
+
+    /// Opens a pipeline of appends: the responses arrive in the order of the requests. `timeout` limits only the
+    /// opening.
+    pub fn append_stream(&self, bodies: BoxStream<'static, Bytes>, timeout: Duration) -> Opening {
+        self.stream_on(self.0.appends.clone(), bodies, timeout)
+    }
+
+    /// The same for appends without entries, which must not wait behind those with entries.
+    pub fn heartbeat_stream(
         &self,
         bodies: BoxStream<'static, Bytes>,
         timeout: Duration,
-    ) -> BoxFuture<'static, Result<BoxStream<'static, Result<Bytes, Status>>, Status>> {
-        let route = self.route.clone();
+    ) -> Opening {
+        self.stream_on(self.0.control.clone(), bodies, timeout)
+    }
+
+    fn stream_on(
+        &self,
+        mut client: PeerClient<Channel>,
+        bodies: BoxStream<'static, Bytes>,
+        timeout: Duration,
+    ) -> Opening {
+        let route = self.0.route.clone();
         let requests = Appends { route, bodies };
-        let mut client = self.appends.clone();
         async move {
             let answers = in_time(timeout, client.append(requests))
                 .await?
@@ -140,10 +278,10 @@ impl PeerLink {
         timeout: Duration,
     ) -> Result<u32, Status> {
         let request = SnapshotProgressRequest {
-            route: Some(self.route.clone()),
+            route: Some(self.0.route.clone()),
             snapshot_id,
         };
-        let mut client = self.calls.clone();
+        let mut client = self.0.control.clone();
         let answer = client.snapshot_progress(with_timeout(request, timeout));
         Ok(in_time(timeout, answer).await?.into_inner().next_chunk)
     }
@@ -157,7 +295,7 @@ impl PeerLink {
         timeout: Duration,
     ) -> BoxFuture<'static, Result<Bytes, Status>> {
         let header = Part::Header(SnapshotHeader {
-            route: Some(self.route.clone()),
+            route: Some(self.0.route.clone()),
             vote,
             meta,
         });
@@ -165,7 +303,7 @@ impl PeerLink {
             header: Some(header),
             chunks,
         };
-        let mut client = self.snapshots.clone();
+        let mut client = self.0.bulk.clone();
         async move {
             let answer = client.install_snapshot(with_timeout(parts, timeout));
             Ok(in_time(timeout, answer).await?.into_inner().body)
@@ -215,7 +353,7 @@ pub async fn hello(
     timeout: Duration,
 ) -> Result<HelloResponse, Status> {
     let mut client = once(address, options)?;
-    let request = with_timeout(HelloRequest {}, timeout);
+    let request = with_timeout(HelloRequest::default(), timeout);
     Ok(in_time(timeout, client.hello(request)).await?.into_inner())
 }
 
@@ -231,50 +369,16 @@ pub async fn join(
     Ok(())
 }
 
-/// Asks a member whether the asking replica is still one.
-pub async fn ask_membership(
-    address: &str,
-    request: StandingRequest,
-    options: &ChannelOptions,
-    timeout: Duration,
-) -> Result<StandingResponse, Status> {
-    let mut client = once(address, options)?;
-    let answer = client.standing(with_timeout(request, timeout));
-    Ok(in_time(timeout, answer).await?.into_inner())
-}
-
-/// Has the leader add a record to the audit trail. Returns its number there.
-pub async fn record_audit(
-    address: &str,
-    request: RecordRequest,
-    options: &ChannelOptions,
-    timeout: Duration,
-) -> Result<u64, Status> {
-    let mut client = once(address, options)?;
-    let answer = client.record(with_timeout(request, timeout));
-    Ok(in_time(timeout, answer).await?.into_inner().number)
-}
-
-/// Asks a replica what its etcd clients do.
-pub async fn activity(
-    address: &str,
-    request: ActivityRequest,
-    options: &ChannelOptions,
-    timeout: Duration,
-) -> Result<ActivityResponse, Status> {
-    let mut client = once(address, options)?;
-    let answer = client.activity(with_timeout(request, timeout));
-    Ok(in_time(timeout, answer).await?.into_inner())
-}
-
 fn once(address: &str, options: &ChannelOptions) -> Result<PeerClient<Channel>, Status> {
-    client(address, options).map_err(|error| Status::invalid_argument(error.to_string()))
+    let channel = channel::connect_lazy(address, options);
+    let channel = channel.map_err(|error| Status::invalid_argument(error.to_string()))?;
+    Ok(client(channel))
 }
 
-fn client(address: &str, options: &ChannelOptions) -> Result<PeerClient<Channel>, ConnectError> {
-    Ok(PeerClient::new(channel::connect_lazy(address, options)?)
+fn client(channel: Channel) -> PeerClient<Channel> {
+    PeerClient::new(channel)
         .max_decoding_message_size(MAX_DECODE_BYTES)
-        .max_encoding_message_size(MAX_ENCODE_BYTES))
+        .max_encoding_message_size(MAX_ENCODE_BYTES)
 }
 
 fn request(route: &Route, kind: PeerCall, body: Bytes) -> PeerRequest {

@@ -24,7 +24,7 @@ use std::time::Duration;
 
 use crate::causes::causes_of;
 
-pub use certificate::{Certificate, allows_client_auth, is_issued_by, is_replica_certificate};
+pub use certificate::Certificate;
 pub use client::ClientTls;
 pub use credentials::TlsCredentials;
 pub(crate) use credentials::{Mark, mark};

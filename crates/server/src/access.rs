@@ -74,12 +74,6 @@ enum By {
 }
 
 impl CallerIdentity {
-    /// The same caller at this address.
-    pub(super) fn at(self, address: IpAddr) -> Self {
-        let address = Some(address);
-        Self { address, ..self }
-    }
-
     /// Its role, and the keys behind etcd's API for which alone it holds; all keys: it holds for everything.
     fn role(&self) -> Option<(Role, KeyBounds)> {
         match &self.by {

@@ -16,7 +16,6 @@ use quorate_meta::{CollectionId, RejectReason};
 use quorate_rpc::Role;
 use quorate_rpc::audit::{AuditedRequest, Auditor, RecordOutcome};
 use quorate_rpc::calls::AnsweredBy;
-use quorate_rpc::peer::{self, Route};
 use quorate_rpc::proto::quorate::admin::{InitRequest, ReloadConfigRequest};
 use quorate_rpc::proto::quorate::peer::RecordRequest;
 use quorate_rpc::status::not_applied;
@@ -199,18 +198,8 @@ impl Host {
             return self.take_record(request).await;
         }
         let no_leader = || Status::unavailable("no leader is known");
-        let (node, leader) = coordinator.consensus().leader().ok_or_else(no_leader)?;
-        let own = self.identity().ok_or_else(no_leader)?;
-        let route = Route {
-            cluster_id: own.cluster_id,
-            from: own.node_id.0,
-            to: node.0,
-        };
-        let request = RecordRequest {
-            route: Some(route),
-            ..request
-        };
-        peer::record_audit(&leader.peer_addr, request, self.options(), CALL_TIMEOUT).await
+        let (leader, _) = coordinator.consensus().leader().ok_or_else(no_leader)?;
+        self.link_to(leader)?.record(request, CALL_TIMEOUT).await
     }
 
     /// Records an action or outcome of this replica or another one.

@@ -136,9 +136,9 @@ fn check(members: &[Replica], own_peer: &str) -> Result<usize, Status> {
         for address in [&member.peer_address, &member.client_address] {
             quorate_rpc::channel::check_address(address)
                 .map_err(|error| Status::invalid_argument(error.to_string()))?;
-            if members.len() > 1 {
-                must_be_reachable(address)?;
-            }
+        }
+        if members.len() > 1 {
+            must_be_reachable(&member.peer_address)?;
         }
         if members[..at]
             .iter()

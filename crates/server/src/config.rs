@@ -29,6 +29,7 @@ use quorate_meta::text::format_duration;
 use quorate_objects::ObjectStoreConfig;
 use quorate_replica::RaftConfig;
 use quorate_rpc::TlsFiles;
+use quorate_rpc::proto::quorate::peer::MemberAttributes;
 
 pub use access::AccessConfig;
 pub use calls::CallsConfig;
@@ -214,9 +215,6 @@ impl Config {
             "quorate.etcd.clientApi requires quorate.listen.etcd"
         } else if self.etcd_client_api && self.etcd_insecure {
             "quorate.etcd.clientApi and quorate.etcd.insecure are mutually exclusive; remove one"
-        } else if self.has_open_port() && self.access.enabled && self.client_tls.ca.is_none() {
-            "with quorate.access.enabled, quorate.listen.dataCoord and quorate.etcd.insecure require \
-             quorate.client.tls.ca: the leader accepts their forwarded requests only from a replica's certificate"
         } else {
             return Ok(());
         };
@@ -282,16 +280,24 @@ impl Config {
     /// Warnings about settings that are valid but do not work in every cluster.
     pub fn risky_settings(&self) -> Vec<String> {
         let advertised = [
-            ("quorate.advertise.client", &self.advertise_client),
-            ("quorate.advertise.peer", &self.advertise_peer),
+            (
+                "quorate.advertise.client",
+                &self.advertise_client,
+                "clients cannot be redirected to it",
+            ),
+            (
+                "quorate.advertise.peer",
+                &self.advertise_peer,
+                "it works only for a single replica",
+            ),
         ];
         advertised
             .into_iter()
-            .filter(|(_, address)| quorate_rpc::channel::is_wildcard(address))
-            .map(|(key, address)| {
+            .filter(|(_, address, _)| quorate_rpc::channel::is_wildcard(address))
+            .map(|(key, address, effect)| {
                 format!(
-                    "{key}: other machines cannot connect to {address}, so it works only for a single replica; set \
-                     an address at which they can reach this replica"
+                    "{key}: other machines cannot connect to {address}, so {effect}; set an address at which they \
+                     can reach this replica"
                 )
             })
             .chain(self.retention_doubt())
@@ -333,6 +339,30 @@ impl Config {
         }
         let (host, _) = self.advertise_client.rsplit_once(':')?;
         Some(format!("{host}:{}", listen.port()))
+    }
+
+    /// The URL of an etcd port at this address, if it uses TLS like this replica's.
+    pub(crate) fn etcd_url(&self, address: &str) -> String {
+        let scheme = if self.etcd_has_tls() { "https" } else { "http" };
+        format!("{scheme}://{address}")
+    }
+
+    /// What this replica publishes about itself.
+    pub(crate) fn attributes(&self) -> MemberAttributes {
+        let is_known = !self.advertise_client.is_empty()
+            || !(self.listen_client.ip().is_unspecified() || self.listen_client.port() == 0);
+        MemberAttributes {
+            name: self.name.clone(),
+            client_address: if is_known {
+                self.client_addr()
+            } else {
+                String::new()
+            },
+            etcd_url: self
+                .etcd_addr()
+                .map(|at| self.etcd_url(&at))
+                .unwrap_or_default(),
+        }
     }
 }
 

@@ -15,13 +15,12 @@ mod store_changes;
 mod token_header;
 
 use quorate_etcd::api::ResponseHeader;
-use quorate_raft_store::MemberId;
 use tokio::sync::Semaphore;
 use tonic::Status;
 
 use crate::host::Host;
 use crate::read_queue::ReadQueue;
-use leader_requests::{LeaderLink, RenewLease};
+use leader_requests::RenewLease;
 use own_writes::OwnWrites;
 
 pub(crate) use candidacy::Candidacy;
@@ -45,7 +44,6 @@ pub(crate) const RENEWALS_MAX: usize = 1024;
 pub(crate) struct EtcdShared {
     reads: ReadQueue,
     own_writes: OwnWrites,
-    leader: LeaderLink,
     renewals: Semaphore,
 }
 
@@ -54,7 +52,6 @@ impl Default for EtcdShared {
         Self {
             reads: ReadQueue::default(),
             own_writes: OwnWrites::default(),
-            leader: LeaderLink::default(),
             renewals: Semaphore::new(RENEWALS_MAX),
         }
     }
@@ -87,28 +84,6 @@ impl Host {
             member_id: identity.node_id.0,
             revision,
             raft_term: replica.coordinator().consensus().term(),
-        }
-    }
-
-    /// The last known name of a member.
-    pub(crate) fn member_name(&self, member: MemberId) -> String {
-        let name = match self.replica() {
-            Some(replica) if replica.identity().node_id != member => replica.health().name(member),
-            _ => self.config().name.clone(),
-        };
-        match name.is_empty() {
-            true => format!("quorate-{member}"),
-            false => name,
-        }
-    }
-
-    /// The last known address of a member for clients of etcd's API; empty when its port is off.
-    pub(crate) fn etcd_address(&self, member: MemberId) -> String {
-        match self.replica() {
-            Some(replica) if replica.identity().node_id != member => {
-                replica.health().etcd_address(member)
-            }
-            _ => self.config().etcd_addr().unwrap_or_default(),
         }
     }
 }

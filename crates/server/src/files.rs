@@ -6,8 +6,8 @@ use quorate_rpc::slots::{GUESTS_MAX, RESERVED_MAX};
 
 use crate::config::Config;
 
-/// Connections to the peers' port. Each other replica has a few. When all are in use, a replica that sends something
-/// gets a reserved one.
+/// Connections to the peer port. Each other replica has four to nine. When all are in use, a replica that sends
+/// something gets a reserved one.
 pub(crate) const PEERS_MAX: usize = 64;
 /// Connections of clients when the setting leaves the number to the limit of open files. An idle one takes
 /// some ten KB.

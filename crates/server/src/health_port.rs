@@ -4,15 +4,19 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::StreamExt;
 use futures::future::BoxFuture;
+use futures::stream::{self, BoxStream};
 use quorate_rpc::health::{ProbeReport, Probed};
 use quorate_rpc::proto::milvus::common::{KeyValuePair, StateCode};
 use quorate_rpc::proto::milvus::data::data_coord_server::DataCoordServer;
 use quorate_rpc::proto::milvus::milvus::{ComponentInfo, ComponentStates};
 use quorate_rpc::status;
 use tonic::server::NamedService;
-use tonic_health::ServingStatus;
-use tonic_health::server::HealthReporter;
+use tonic::{Request, Response, Status};
+use tonic_health::pb::health_check_response::ServingStatus;
+use tonic_health::pb::health_server::Health;
+use tonic_health::pb::{HealthCheckRequest, HealthCheckResponse};
 
 use super::host::Host;
 use super::scrape;
@@ -42,30 +46,70 @@ impl Probed for Host {
     }
 }
 
-/// Keeps the gRPC health service up to date.
-pub(super) async fn run_health_reporter(host: &Host, reporter: &HealthReporter) -> Infallible {
-    let mut told = None;
+/// Logs each change of this replica's condition.
+pub(super) async fn log_readiness(host: &Host) -> Infallible {
+    let mut logged = None;
     let mut tick = tokio::time::interval(INTERVAL);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
         tick.tick().await;
         let health = host.health();
-        if told == Some(health.condition) {
-            continue;
-        }
         match health.condition {
+            same if logged == Some(same) => {}
             Condition::Ready => tracing::info!("ready"),
             other => tracing::info!("not ready: {}: {}", other.name(), health.reason),
         }
-        let status = if health.is_ready() {
-            ServingStatus::Serving
-        } else {
-            ServingStatus::NotServing
-        };
-        for service in ["", DataCoordServer::<Services>::NAME] {
-            reporter.set_service_status(service, status).await;
-        }
-        told = Some(health.condition);
+        logged = Some(health.condition);
+    }
+}
+
+/// The gRPC health service. Each response shows the current condition.
+pub(super) struct GrpcHealth(pub(super) Arc<Host>);
+
+fn serving_status(host: &Host) -> HealthCheckResponse {
+    let status = match host.health().is_ready() {
+        true => ServingStatus::Serving,
+        false => ServingStatus::NotServing,
+    };
+    HealthCheckResponse {
+        status: status.into(),
+    }
+}
+
+fn check_service(request: &Request<HealthCheckRequest>) -> Result<(), Status> {
+    match request.get_ref().service.as_str() {
+        "" | DataCoordServer::<Services>::NAME => Ok(()),
+        _ => Err(Status::not_found("service not registered")),
+    }
+}
+
+#[tonic::async_trait]
+impl Health for GrpcHealth {
+    async fn check(
+        &self,
+        request: Request<HealthCheckRequest>,
+    ) -> Result<Response<HealthCheckResponse>, Status> {
+        check_service(&request)?;
+        Ok(Response::new(serving_status(&self.0)))
+    }
+
+    type WatchStream = BoxStream<'static, Result<HealthCheckResponse, Status>>;
+
+    async fn watch(
+        &self,
+        request: Request<HealthCheckRequest>,
+    ) -> Result<Response<Self::WatchStream>, Status> {
+        check_service(&request)?;
+        let changes = stream::unfold((self.0.clone(), None), async |(host, sent)| {
+            loop {
+                let now = serving_status(&host);
+                if sent != Some(now) {
+                    return Some((Ok(now), (host, Some(now))));
+                }
+                tokio::time::sleep(INTERVAL).await;
+            }
+        });
+        Ok(Response::new(changes.boxed()))
     }
 }
 
@@ -82,7 +126,10 @@ pub(super) fn component_states(
             StateCode::Initializing
         }
         Condition::Stopping => StateCode::Stopping,
-        Condition::NoQuorum | Condition::NoLeader | Condition::Stalled => StateCode::Abnormal,
+        Condition::NoQuorum
+        | Condition::NoLeader
+        | Condition::LeaderUnreachable
+        | Condition::Stalled => StateCode::Abnormal,
     };
     let role = if leads { "leader" } else { "follower" };
     let mut extra = vec![

@@ -11,13 +11,16 @@ use quorate_coord::alarm::Alarms;
 use quorate_etcd::KeyBounds;
 use quorate_meta::feature;
 use quorate_raft_store::{DataDir, DataDirIdentity, MemberId};
+use quorate_replica::Timing;
 use quorate_replica::machine::tokens::KnownTokens;
 use quorate_rpc::channel::ChannelOptions;
-use quorate_rpc::forward::{CatchingUp, LeaderLocation, Leadership, Settled};
+use quorate_rpc::forward::{
+    CatchingUp, ForwardLink, ForwardLinks, Leader, LeaderLocation, Leadership, Settled,
+};
 use quorate_rpc::proto::milvus::milvus::ComponentStates;
 use quorate_rpc::proto::quorate::admin::{Replica as Member, StatusResponse, WhoAmIResponse};
 use quorate_rpc::proto::quorate::peer::JoinRequest;
-use quorate_rpc::{Role, Staleness, call_origin, status};
+use quorate_rpc::{Dialer, PeerLink, Role, Staleness, call_origin, status};
 use quorate_runtime::Opaque;
 use tokio::runtime::Handle;
 use tokio::sync::Mutex;
@@ -38,8 +41,6 @@ use crate::monitor::{Condition, HealthReport};
 use crate::own_reads::OwnReads;
 use crate::threads::Handles;
 
-/// Time between two checks for a leader that has fallen silent or answers again.
-const LOOK: Duration = Duration::from_millis(20);
 /// The call that forms a cluster.
 const INIT: &str = "/quorate.admin.v1.Admin/Init";
 
@@ -70,6 +71,8 @@ pub struct Host {
     call_counts: Arc<CallCounts>,
     history: History,
     milvus_examination: Arc<MilvusExamination>,
+    /// The last leader below feature level 7, and the link to its client port.
+    earlier_leader: parking_lot::Mutex<Option<(Leader, Arc<ForwardLink>)>>,
 }
 
 impl Host {
@@ -104,6 +107,7 @@ impl Host {
             call_counts: Arc::default(),
             history: History::default(),
             milvus_examination: Arc::default(),
+            earlier_leader: parking_lot::Mutex::default(),
         });
         Ok(host)
     }
@@ -213,7 +217,7 @@ impl Host {
         &self.security.peers
     }
 
-    /// TLS of the ports, and settings of connections to the leader's clients' port.
+    /// TLS of the ports and of outgoing connections.
     pub(super) fn security(&self) -> &PortSecurity {
         &self.security
     }
@@ -316,20 +320,6 @@ impl Host {
                     |address| address.ip().to_string(),
                 )
             }
-        }
-    }
-
-    /// The same for statistics. Without TLS it has the address that a forwarding replica reports, which is not
-    /// authenticated.
-    pub(crate) fn client_name(&self, extensions: &Extensions, headers: &HeaderMap) -> String {
-        let claimed =
-            call_origin::claimed_address(headers).filter(|_| self.security.client_port.is_none());
-        let known = |tokens: &KnownTokens| self.access.identify(tokens, extensions, headers);
-        match (self.with_tokens(known), claimed) {
-            (Ok(identity), Some(address)) => identity.at(address.ip()).to_string(),
-            (Ok(identity), None) => identity.to_string(),
-            (Err(_), Some(address)) => address.ip().to_string(),
-            (Err(_), None) => self.caller_name(extensions, headers),
         }
     }
 
@@ -488,7 +478,7 @@ impl Host {
     pub(crate) fn override_peer_addresses(&self, members: &[(MemberId, String)]) {
         if let Some(replica) = self.replica() {
             for (node, address) in members {
-                replica.addresses().override_address(*node, address);
+                replica.links().override_address(*node, address);
             }
         }
     }
@@ -500,6 +490,7 @@ impl Host {
             Some(replica) => {
                 let mut status = replica.coordinator().status(&replica.identity().cluster_id);
                 status.disk_free_bytes = replica.health().free_bytes();
+                status.peers = monitor::peer_statuses(&replica);
                 status
             }
             None => StatusResponse {
@@ -536,10 +527,26 @@ impl Host {
         })
     }
 
-    /// After this long without contact, a leader has lost its quorum, or this replica has lost both: others would have
-    /// elected a new one by then.
-    fn patience(&self) -> Duration {
-        self.config.raft.election_max * 2
+    /// The Raft timeouts in force.
+    pub(crate) fn timing(&self) -> Timing {
+        match self.replica() {
+            Some(replica) => replica.coordinator().consensus().timing(),
+            None => self.config.raft.timing(Duration::ZERO),
+        }
+    }
+
+    /// Whether so many voters refuse connections that no quorum is left.
+    pub(crate) fn is_quorum_down(&self) -> bool {
+        self.replica()
+            .is_some_and(|own| own.coordinator().consensus().is_quorum_down())
+    }
+
+    /// The link to another member.
+    pub(crate) fn link_to(&self, member: MemberId) -> Result<PeerLink, Status> {
+        let replica = self.replica();
+        let replica =
+            replica.ok_or_else(|| Status::unavailable("this replica is not in a cluster yet"))?;
+        replica.links().connected(member)
     }
 
     /// Waits until the member stops by itself. Returns why.
@@ -578,19 +585,33 @@ impl Host {
     }
 }
 
+impl ForwardLinks for Host {
+    fn link(&self, leader: &Leader) -> Result<Arc<ForwardLink>, Status> {
+        let link = self.link_to(MemberId(leader.id))?;
+        let peer = self
+            .replica()
+            .and_then(|own| own.links().peer(MemberId(leader.id)));
+        let hello = peer.and_then(|peer| peer.hello());
+        if hello.is_none_or(|hello| hello.feature_level >= feature::PEER_FORWARDING) {
+            return Ok(link.forward().clone());
+        }
+        // A rolling upgrade. The peer connection has at least shown that this leader still runs.
+        let mut last = self.earlier_leader.lock();
+        if let Some((_, link)) = last.as_ref().filter(|(to, _)| to == leader) {
+            return Ok(link.clone());
+        }
+        let dialer = Dialer::new(&leader.client_addr, &self.security.clients);
+        let dialer = dialer.map_err(|error| Status::unavailable(error.to_string()))?;
+        let link = Arc::new(ForwardLink::to_client_port(&dialer));
+        *last = Some((leader.clone(), link.clone()));
+        Ok(link)
+    }
+}
+
 impl Leadership for Host {
     fn leader(&self) -> LeaderLocation {
         match self.replica() {
-            Some(replica) => match replica.coordinator().node().leader() {
-                // Raft names the last leader until there is another one.
-                LeaderLocation::There { .. }
-                    if replica.leaderless_for() > self.patience()
-                        && !replica.coordinator().consensus().waits_for_slow_peers() =>
-                {
-                    LeaderLocation::Unknown
-                }
-                leader => leader,
-            },
+            Some(replica) => replica.coordinator().node().leader(),
             // Without a cluster this replica answers itself, saying so.
             None => LeaderLocation::Here,
         }
@@ -598,20 +619,20 @@ impl Leadership for Host {
 
     fn settled(&self) -> Settled<'_> {
         Box::pin(async {
-            while self.leader() == LeaderLocation::Unknown {
-                if let Some(replica) = self.replica() {
-                    replica.coordinator().node().settled().await;
-                }
-                // No event reports that a leader has fallen silent, or answers again.
-                tokio::time::sleep(LOOK).await;
+            if let Some(replica) = self.replica() {
+                replica.coordinator().node().settled().await;
             }
         })
     }
 
     fn leaderless_for(&self) -> Duration {
         let silence = self.replica().map(|replica| replica.unserved_for());
-        let silence = silence.filter(|silence| *silence > self.patience());
-        silence.unwrap_or_default()
+        match silence {
+            Some(silence) if self.is_quorum_down() => silence.max(Duration::from_millis(1)),
+            // After this long, an election would have ended.
+            Some(silence) if silence > self.timing().election_max * 2 => silence,
+            _ => Duration::ZERO,
+        }
     }
 
     fn has_caught_up(&self) -> CatchingUp<'_> {

@@ -7,9 +7,7 @@ use std::sync::Arc;
 
 use axum::middleware::from_fn_with_state;
 use futures::{StreamExt, TryStreamExt};
-use quorate_rpc::channel::{
-    MAX_DECODE_BYTES, MAX_ENCODE_BYTES, MAX_REQUEST_BYTES, client_port_settings, server,
-};
+use quorate_rpc::channel::{MAX_ENCODE_BYTES, MAX_REQUEST_BYTES, client_port_settings};
 use quorate_rpc::forward::{ForwardLayer, is_from_replica};
 use quorate_rpc::proto::milvus::data::data_coord_server::DataCoordServer;
 use quorate_rpc::proto::quorate::admin::admin_server::AdminServer;
@@ -20,33 +18,30 @@ use quorate_rpc::proto::quorate::keys::keys_server::KeysServer;
 use quorate_rpc::proto::quorate::meta::meta_server::MetaServer;
 use quorate_rpc::proto::quorate::node::nodes_server::NodesServer;
 use quorate_rpc::proto::quorate::oracle::oracle_server::OracleServer;
-use quorate_rpc::proto::quorate::peer::peer_server::PeerServer;
 use quorate_rpc::tls::{OpenPort, incoming_within};
-use quorate_rpc::{
-    AdmissionLayer, BudgetLayer, CallBudget, ConnectionSlots, JsonLayer, RelayLayer, serve_port,
-};
+use quorate_rpc::{AdmissionLayer, BudgetLayer, CallBudget, JsonLayer, RelayLayer, serve_port};
 use quorate_runtime::tasks::{run_essential, run_restarting};
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, TcpSocket};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 use tonic::body::Body;
 use tonic::codec::CompressionEncoding;
-use tonic::service::{InterceptorLayer, Routes};
-use tonic_health::server::HealthReporter;
-use tower::ServiceBuilder;
+use tonic::service::Routes;
+use tonic_health::pb::health_server::HealthServer;
 use tower::util::{BoxCloneService, MapRequestLayer, MapResponseLayer};
+use tower::{Layer, ServiceBuilder};
 
 use super::ServerError;
 use super::audit::AuditTrail;
 use super::browser::BrowserLayer;
 use super::call_counts::CountLayer;
-use super::files::PEERS_MAX;
+use super::cluster_check::ClusterCheckLayer;
 use super::gate::GateLayer;
-use super::health_port;
+use super::health_port::{self, GrpcHealth};
 use super::host::Host;
 use super::own_reads;
-use super::peer::PeerService;
+use super::peer;
 use super::reply_stamp::StampLayer;
 use super::stale::StaleLayer;
 use crate::config::Config;
@@ -61,7 +56,8 @@ pub(crate) type ClientService =
 /// Bound sockets.
 pub struct BoundPorts {
     client: TcpListener,
-    peer: TcpListener,
+    /// It listens only once the replica can respond. Until then other members are refused, and do not wait for it.
+    peer: TcpSocket,
     health: TcpListener,
     etcd: Vec<TcpListener>,
     datacoord: Option<TcpListener>,
@@ -77,6 +73,23 @@ async fn bind(address: SocketAddr, purpose: &'static str) -> Result<TcpListener,
         })
 }
 
+fn bind_peer(address: SocketAddr) -> Result<TcpSocket, ServerError> {
+    let bound = || {
+        let socket = if address.is_ipv4() {
+            TcpSocket::new_v4()
+        } else {
+            TcpSocket::new_v6()
+        }?;
+        socket.set_reuseaddr(true)?;
+        socket.bind(address).map(|()| socket)
+    };
+    bound().map_err(|source| ServerError::Listen {
+        address,
+        purpose: "peers",
+        source,
+    })
+}
+
 impl BoundPorts {
     pub(super) async fn bind(config: &Config) -> Result<Self, ServerError> {
         // What is counted before there is a recorder is lost.
@@ -87,7 +100,7 @@ impl BoundPorts {
         }
         Ok(Self {
             client: bind(config.listen_client, "clients").await?,
-            peer: bind(config.listen_peer, "peers").await?,
+            peer: bind_peer(config.listen_peer)?,
             health: bind(config.listen_health, "health and metrics").await?,
             etcd,
             datacoord: match config.listen_datacoord {
@@ -99,7 +112,12 @@ impl BoundPorts {
 
     /// The addresses in use: clients, peers, health.
     pub fn addresses(&self) -> [Option<SocketAddr>; 3] {
-        [&self.client, &self.peer, &self.health].map(|socket| socket.local_addr().ok())
+        [
+            self.client.local_addr(),
+            self.peer.local_addr(),
+            self.health.local_addr(),
+        ]
+        .map(Result::ok)
     }
 
     /// Where etcd's clients are served, if they are.
@@ -116,7 +134,10 @@ impl BoundPorts {
         let heartbeats = watchdog.clone().map(Watchdog::send_heartbeats);
         let _heartbeats = heartbeats.map(|sent| AbortOnDropHandle::new(host.raft().spawn(sent)));
         let shared = shared(&host, watchdog);
-        let (reporter, service) = client_service(&host, &shared, &closed);
+        let service = client_service(&host, &shared, &closed);
+        let peers = peer::serve(host.clone(), self.peer, service.clone(), closed.clone());
+        ports.spawn(run_essential("peers-port", peers));
+        let service = ClientService::new(ClusterCheckLayer(host.clone()).layer(service));
         if !self.etcd.is_empty() {
             let clients = etcd::serve(
                 host.clone(),
@@ -128,18 +149,8 @@ impl BoundPorts {
             ports.spawn_on(run_essential("etcd-port", clients), host.calls());
         }
         let listeners = (self.client, self.datacoord);
-        let clients = serve_clients(
-            host.clone(),
-            listeners,
-            shared,
-            (reporter, service),
-            closed.clone(),
-        );
+        let clients = serve_clients(host.clone(), listeners, shared, service, closed.clone());
         ports.spawn_on(run_essential("clients-port", clients), host.calls());
-        ports.spawn(run_essential(
-            "peers-port",
-            serve_peers(host.clone(), self.peer, closed.clone()),
-        ));
         ports.spawn(run_essential(
             "health-port",
             serve_health(host, self.health, closed.clone()),
@@ -157,12 +168,11 @@ impl BoundPorts {
 fn shared(host: &Arc<Host>, watchdog: Option<Arc<Watchdog>>) -> etcd::ClientPorts {
     let calls = &host.config().calls;
     let memory = usize::try_from(calls.memory).unwrap_or(usize::MAX);
-    let forward = host.security().forward.clone();
     let trail = Arc::new(AuditTrail(host.clone()));
     etcd::ClientPorts {
         places: host.files().places(),
         budget: CallBudget::new(memory, "quorate.calls.memory", calls.stall_timeout),
-        forward: ForwardLayer::audited(host.clone(), forward, calls.stale_reads, Some(trail)),
+        forward: ForwardLayer::audited(host.clone(), host.clone(), calls.stale_reads, Some(trail)),
         watchdog,
     }
 }
@@ -184,7 +194,7 @@ fn client_service(
     host: &Arc<Host>,
     shared: &etcd::ClientPorts,
     closed: &CancellationToken,
-) -> (HealthReporter, ClientService) {
+) -> ClientService {
     let services = Services::new(host.clone());
     macro_rules! sized {
         ($server:ident) => {
@@ -196,7 +206,7 @@ fn client_service(
                 .max_encoding_message_size(MAX_ENCODE_BYTES)
         };
     }
-    let (reporter, health) = tonic_health::server::health_reporter();
+    let health = HealthServer::new(GrpcHealth(host.clone()));
     let reflection = |descriptors| {
         tonic_reflection::server::Builder::configure()
             .register_encoded_file_descriptor_set(descriptors)
@@ -211,7 +221,7 @@ fn client_service(
         .add_service(sized!(KeysServer))
         .add_service(sized!(DoctorServer))
         .add_service(sized!(AdminServer));
-    // Because followers forward to this port.
+    // Forwarded etcd requests arrive here, too.
     let routes = etcd::with_services(routes, &services, &shared.forward);
     let routes = match (
         reflection(quorate_rpc::FILE_DESCRIPTOR_SET).build_v1(),
@@ -250,7 +260,7 @@ fn client_service(
         .layer(shared.forward.clone())
         .layer(StaleLayer(host.clone()))
         .service(Routes::from(router).prepare());
-    (reporter, BoxCloneService::new(service))
+    BoxCloneService::new(service)
 }
 
 /// Serves the client port and, with the same services, the DataCoord port.
@@ -258,7 +268,7 @@ async fn serve_clients(
     host: Arc<Host>,
     (client, datacoord): (TcpListener, Option<TcpListener>),
     shared: etcd::ClientPorts,
-    (reporter, service): (HealthReporter, ClientService),
+    service: ClientService,
     closed: CancellationToken,
 ) -> String {
     let (client, datacoord) = match (taken_over(client), datacoord.map(taken_over).transpose()) {
@@ -287,9 +297,7 @@ async fn serve_clients(
     });
     let settings = client_port_settings();
     let serving = serve_port(callers, service, settings, None, closed);
-    let telling = run_restarting("grpc-health", || {
-        health_port::run_health_reporter(&host, &reporter)
-    });
+    let telling = run_restarting("readiness", || health_port::log_readiness(&host));
     let watching = run_restarting("stalled-callers", || budget.end_stalled_calls());
     let reading = run_restarting("etcd-reads", || etcd::answer_reads(&host));
     let reading_here = run_restarting("own-reads", || own_reads::serve(&host));
@@ -300,30 +308,6 @@ async fn serve_clients(
         never = reading => match never {},
         never = reading_here => match never {},
     }
-}
-
-async fn serve_peers(host: Arc<Host>, listener: TcpListener, closed: CancellationToken) -> String {
-    let service = PeerService::new(host.clone(), closed.clone());
-    let tls = host.security().peer_port.clone();
-    let gate = service.authorize(tls.is_some());
-    let service = PeerServer::new(service)
-        .max_decoding_message_size(MAX_DECODE_BYTES)
-        .max_encoding_message_size(MAX_ENCODE_BYTES);
-    let places = ConnectionSlots::new(
-        PEERS_MAX,
-        "too many unauthenticated connections to the peer port",
-    );
-    let served = server(host.options())
-        .layer(InterceptorLayer::new(gate))
-        // Callers that have passed the gate are replicas.
-        .layer(AdmissionLayer::new(|_| true))
-        .add_service(service)
-        .serve_with_incoming_shutdown(
-            incoming_within(listener, tls, "peers", places),
-            closed.cancelled_owned(),
-        )
-        .await;
-    end_reason("the peer port", served)
 }
 
 async fn serve_health(host: Arc<Host>, listener: TcpListener, closed: CancellationToken) -> String {

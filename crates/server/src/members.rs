@@ -104,7 +104,7 @@ pub(crate) fn must_be_reachable(address: &str) -> Result<(), Status> {
     if quorate_rpc::channel::is_wildcard(address) {
         return Err(Status::invalid_argument(format!(
             "other replicas cannot connect to {address}; specify an address at which they can reach this member, \
-             and also set it in the member's quorate.advertise.peer and quorate.advertise.client"
+             and also set it in the member's quorate.advertise.peer"
         )));
     }
     Ok(())
@@ -113,12 +113,12 @@ pub(crate) fn must_be_reachable(address: &str) -> Result<(), Status> {
 /// The leader's coordinator and the members, locked for a change that puts a member at these addresses.
 fn for_member_at<'a>(
     host: &'a Host,
-    addresses: [&str; 2],
+    [peer, client]: [&str; 2],
 ) -> Answer<(Arc<Coordinator>, MutexGuard<'a, ()>, MembershipView)> {
-    for address in addresses {
+    for address in [peer, client] {
         check_address(address).map_err(|error| Status::invalid_argument(error.to_string()))?;
-        must_be_reachable(address)?;
     }
+    must_be_reachable(peer)?;
     let coordinator = host.coordinator()?;
     coordinator.scope().map_err(|error| error.to_grpc())?;
     let alone = alone(host)?;
@@ -383,6 +383,23 @@ pub(crate) async fn update(
     told.map_err(not_changed)?;
     tracing::info!(node = node.0, peer, "member addresses updated");
     Ok(UpdateMemberResponse {})
+}
+
+/// Records the client address that a member advertises.
+pub(crate) async fn set_client_address(host: &Host, node: MemberId, address: String) -> Answer<()> {
+    check_address(&address).map_err(|error| Status::invalid_argument(error.to_string()))?;
+    let coordinator = host.coordinator()?;
+    let consensus = coordinator.consensus();
+    let _alone = alone(host)?;
+    let listed = settled(consensus)?.members.remove(&node);
+    let member = Member {
+        client_addr: address.clone(),
+        ..listed.ok_or_else(|| no_member(node))?
+    };
+    let moved = consensus.move_member(node, member, CHANGE_TIMEOUT).await;
+    moved.map_err(not_changed)?;
+    tracing::info!(node = node.0, address, "member's client address updated");
+    Ok(())
 }
 
 /// Makes this replica call others where they were found, until the list of members changes.

@@ -11,13 +11,13 @@ mod disk_space;
 mod level;
 mod log;
 mod lost_entries;
+mod network;
 mod objects;
 mod outage;
 mod peers;
 mod replicas;
 mod report;
 mod settings;
-mod slow_peers;
 mod space;
 mod state_verdict;
 mod steer;
@@ -43,6 +43,7 @@ use tokio_util::task::AbortOnDropHandle;
 use super::history;
 use super::host::Host;
 use super::replica::Replica;
+use super::{member_attributes, resolved_peers};
 use disk::{DiskRoom, DiskState};
 use report::Facts;
 
@@ -50,6 +51,7 @@ pub(super) use backup_found::found_backup;
 pub(super) use data::damaged;
 pub(super) use disk_space::{prepare_reserve, room_left, wait_more_room};
 pub(super) use lost_entries::find_lost_entries;
+pub(super) use network::peer_statuses;
 pub(super) use report::{Condition, HealthReport, report};
 pub(super) use settings::differing_settings;
 pub(super) use space::defragment;
@@ -70,8 +72,6 @@ struct Heard {
     leaderless: bool,
     /// The highest feature level it supports.
     feature_level: u32,
-    /// Its address for etcd's clients; empty if it has none.
-    etcd_address: String,
     /// Term and index of the last entry that this replica has acknowledged to it.
     acknowledged: (u64, u64),
     /// It leads, and no majority writes its entries.
@@ -185,19 +185,9 @@ impl ReplicaHealth {
         known.max().unwrap_or_default()
     }
 
-    /// The last known address of a replica for etcd's clients; empty if it has none.
-    pub(super) fn etcd_address(&self, id: MemberId) -> String {
-        let peers = self.peers.lock();
-        let heard = peers.get(&id);
-        heard.map_or_else(String::new, |heard| heard.etcd_address.clone())
-    }
-
-    /// The last known name of a replica; empty if it has none.
-    pub(super) fn name(&self, id: MemberId) -> String {
-        let peers = self.peers.lock();
-        peers
-            .get(&id)
-            .map_or_else(String::new, |heard| heard.told.name.clone())
+    /// The last response of a replica, however old.
+    pub(super) fn last_response(&self, id: MemberId) -> Option<Arc<HealthResponse>> {
+        Some(self.peers.lock().get(&id)?.told.clone())
     }
 
     /// The answer to other replicas about disk and data.
@@ -235,7 +225,7 @@ pub(super) fn facts(host: &Host) -> Facts {
             .into_iter()
             .map(|text| (Alarm::Certificate, text)),
     );
-    let election = host.config().raft.election_max;
+    let election = host.timing().election_max;
     let mut facts = Facts {
         stopping: host.is_stopping(),
         formed: false,
@@ -247,6 +237,7 @@ pub(super) fn facts(host: &Host) -> Facts {
         answering: 0,
         caught_up: false,
         stalled: false,
+        leader_problem: None,
         alarms,
     };
     let Some(replica) = host.replica() else {
@@ -255,8 +246,9 @@ pub(super) fn facts(host: &Host) -> Facts {
     let consensus = replica.coordinator().consensus();
     let others = consensus.other_voters();
     let own = usize::from(consensus.is_voter());
-    let silent = replica.health().silent.lock().clone();
-    let answering = others.iter().filter(|voter| !silent.contains(&voter.id));
+    let answering = others.iter().filter(|voter| {
+        !replica.health().is_silent(voter.id) && replica.links().connected(voter.id).is_ok()
+    });
     facts.answering = own + answering.count();
     facts.voters = own + others.len();
     facts.formed = consensus.is_initialized();
@@ -264,6 +256,7 @@ pub(super) fn facts(host: &Host) -> Facts {
     facts.served_ago = replica.served_ago();
     facts.caught_up = replica.is_caught_up();
     facts.stalled = replica.is_stalled();
+    facts.leader_problem = replica.leader_problem();
     facts.alarms.extend(of_stores(&replica));
     facts.alarms.extend(replica.coordinator().scarcity_alarm());
     facts.alarms.extend(replica.coordinator().speed_alarms());
@@ -342,12 +335,15 @@ pub(super) async fn run(host: &Arc<Host>) -> String {
         never = backup_found::watch(host) => match never {},
     };
     host.alarms().set(Alarm::BackupFound, None);
+    let directory = host.data_dir().path();
     let never = |never: Infallible| match never {};
     tokio::select! {
         it = run_restarting("disk-room", || disk_space::watch(host, &replica)) => never(it),
-        it = run_restarting("peers-health", || peers::watch(host, &replica)) => never(it),
+        it = run_restarting("peers-health", || peers::watch(&replica)) => never(it),
         it = run_restarting("disk-duty", || steer::watch(host, &replica)) => never(it),
-        it = run_restarting("slow-peers", || slow_peers::watch(host, &replica)) => never(it),
+        it = run_restarting("network", || network::watch(host, &replica)) => never(it),
+        it = run_restarting("member-attributes", || member_attributes::publish(host, &replica)) => never(it),
+        it = run_restarting("resolved-peers", || resolved_peers::keep_current(directory, replica.links())) => never(it),
         it = run_restarting("disk-space", || space::watch(&replica)) => never(it),
         it = run_restarting("log-size", || log::watch(host, &replica)) => never(it),
         it = run_restarting("feature-level", || level::watch(host, &replica)) => never(it),

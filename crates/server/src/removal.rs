@@ -4,7 +4,6 @@
 use std::time::Duration;
 
 use futures::future::join_all;
-use quorate_rpc::peer::{self, Route};
 use quorate_rpc::proto::quorate::peer::StandingRequest;
 
 use super::host::Host;
@@ -29,7 +28,7 @@ pub(super) async fn wait_removed(host: &Host) -> String {
         if replica.leaderless_for() < SILENCE {
             continue;
         }
-        let Some(index) = ask(host, &replica).await else {
+        let Some(index) = ask(&replica).await else {
             continue;
         };
         let own = replica.identity();
@@ -46,27 +45,15 @@ pub(super) async fn wait_removed(host: &Host) -> String {
 }
 
 /// Log index of the membership without this member, if anybody knows one.
-async fn ask(host: &Host, replica: &Replica) -> Option<u64> {
-    let own = replica.identity();
-    let consensus = replica.coordinator().consensus();
-    let (last_log_term, last_log_index) = consensus.last_log();
-    let members = consensus.members();
-    let asking = members
-        .iter()
-        .filter(|(id, _)| *id != own.node_id)
-        .map(|(id, member)| {
-            let route = Route {
-                cluster_id: own.cluster_id.clone(),
-                from: own.node_id.0,
-                to: id.0,
-            };
-            let request = StandingRequest {
-                route: Some(route),
-                last_log_term,
-                last_log_index,
-            };
-            peer::ask_membership(&member.peer_addr, request, host.options(), CALL_TIMEOUT)
-        });
+async fn ask(replica: &Replica) -> Option<u64> {
+    let (last_log_term, last_log_index) = replica.coordinator().consensus().last_log();
+    let request = StandingRequest {
+        route: None,
+        last_log_term,
+        last_log_index,
+    };
+    let peers = replica.links().peers().into_values();
+    let asking = peers.map(async |peer| peer.link()?.standing(request.clone(), CALL_TIMEOUT).await);
     let answers = join_all(asking).await;
     answers
         .into_iter()

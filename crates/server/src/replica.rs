@@ -1,6 +1,5 @@
 //! A cluster member: the Raft node and the coordinator, running on the log and state in the data directory.
 
-use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -14,9 +13,9 @@ use quorate_coord::{Coordinator, CoordinatorParts};
 use quorate_raft_store::{DataDir, DataDirIdentity, LogMonitor, Member, Options};
 use quorate_replica::clock::MemberClocks;
 use quorate_replica::consensus::{Consensus, ConsensusParts};
-use quorate_replica::links::{GrpcLinks, PeerAddresses};
+use quorate_replica::links::{GrpcLinks, LinkSettings};
 use quorate_replica::machine::MetaMachine;
-use quorate_replica::transport::MemberNetwork;
+use quorate_replica::transport::{MemberLinks, MemberNetwork};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -25,7 +24,7 @@ use super::monitor::{ReplicaHealth, find_lost_entries};
 use super::security::PortSecurity;
 use super::threads::Handles;
 use crate::config::Config;
-use crate::retired;
+use crate::{resolved_peers, retired};
 
 /// How long a stopping leader waits for its successor.
 const HANDOVER: Duration = Duration::from_secs(1);
@@ -58,7 +57,7 @@ pub(super) struct Replica {
     /// See [`MemberNetwork::floor`].
     log_floor: Arc<watch::Sender<u64>>,
     health: ReplicaHealth,
-    addresses: Arc<PeerAddresses>,
+    links: GrpcLinks,
 }
 
 impl Replica {
@@ -89,26 +88,25 @@ impl Replica {
         };
         let (log, store) = quorate_raft_store::open(data_dir, machine, &memory)?;
         let opened_ms = opening.elapsed().as_millis() as u64;
-        let addresses = Arc::new(PeerAddresses::default());
-        let links = GrpcLinks::new(
-            identity.cluster_id.clone(),
-            identity.node_id,
-            security.peers.clone(),
-            addresses.clone(),
-        );
+        let links = GrpcLinks::new(LinkSettings {
+            cluster_id: identity.cluster_id.clone(),
+            own: identity.node_id,
+            options: security.peers.clone(),
+            raft: threads.raft.clone(),
+            requests: threads.calls.clone(),
+            resolved: resolved_peers::read(data_dir.path()),
+        });
         let monitor = log.monitor();
         let applied = store.applied().membership;
         let members = applied.membership().nodes();
-        let members = members.map(|(id, member)| (*id, member.clone())).collect();
-        let folder = data_dir.path();
-        if let Some(reason) =
-            find_lost_entries(folder, &identity, members, &monitor, &security.peers).await
-        {
+        let members: Vec<_> = members.map(|(id, member)| (*id, member.clone())).collect();
+        links.set_members(&members);
+        if let Some(reason) = find_lost_entries(data_dir.path(), &links, &monitor).await {
             retired::OUT_OF_SERVICE.write_reason(data_dir, &reason);
             return Err(ServerError::OutOfService(reason));
         }
-        let network =
-            MemberNetwork::new(Arc::new(links)).with_snapshot_rate(config.snapshot.transfer_rate);
+        let network = MemberNetwork::new(Arc::new(links.clone()))
+            .with_snapshot_rate(config.snapshot.transfer_rate);
         let log_floor = network.floor();
         let consensus = Consensus::start(ConsensusParts {
             cluster_id: identity.cluster_id.clone(),
@@ -121,11 +119,10 @@ impl Replica {
         })
         .await?;
         let was_formed = consensus.confirm_initialized().await;
-        addresses.set_directory(consensus.directory());
         let clocks = Arc::new(MemberClocks::default());
         // Milvus's nodes have no TLS.
         let node_tls = security
-            .forward
+            .clients
             .tls
             .clone()
             .filter(|_| config.listen_datacoord.is_none());
@@ -162,7 +159,7 @@ impl Replica {
             log: monitor,
             log_floor,
             health: ReplicaHealth::default(),
-            addresses,
+            links,
         })
     }
 
@@ -196,24 +193,39 @@ impl Replica {
     pub(super) fn served_ago(&self) -> Option<Duration> {
         let consensus = self.coordinator.consensus();
         let serves = |scope: Arc<Scope>| scope.check_lease().is_ok();
-        let seen = if self.coordinator.scope().is_ok_and(serves) {
-            Some(Instant::now())
-        } else if consensus.leading_term().is_some() {
-            None
-        } else {
-            // At first this is the time of the start, when no leader was heard from.
-            let mut heard = Some(*self.leader_heard.lock()).filter(|heard| *heard > self.started);
-            if consensus.waits_for_slow_peers() {
-                heard = heard.map(|_| Instant::now());
+        let is_served = match consensus.leader().map(|(id, _)| id) {
+            Some(own) if own == self.identity.node_id => self.coordinator.scope().is_ok_and(serves),
+            Some(leader) => {
+                consensus.follows_leader()
+                    && self
+                        .links
+                        .peer(leader)
+                        .is_some_and(|peer| peer.problem().is_none())
+                    && !self
+                        .health
+                        .is_leaderless(leader, self.coordinator.applied_index())
             }
-            heard.filter(|_| {
-                let (leader, applied) = (consensus.leader(), self.coordinator.applied_index());
-                leader.is_some_and(|(id, _)| !self.health.is_leaderless(id, applied))
-            })
+            None => false,
         };
+        let seen = is_served.then(Instant::now);
         let mut served = self.served.lock();
         *served = seen.max(*served);
         served.map(|at| at.elapsed())
+    }
+
+    /// Why requests cannot be forwarded to the leader that this replica follows, if they cannot.
+    pub(super) fn leader_problem(&self) -> Option<String> {
+        let consensus = self.coordinator.consensus();
+        let (leader, _) = consensus
+            .leader()
+            .filter(|_| self.leader_heard.lock().elapsed() < consensus.timing().election_max)?;
+        let peer = self.links.peer(leader)?;
+        let problem = peer.problem()?.text;
+        Some(format!(
+            "this replica hears from the leader (node {leader}), but cannot send it requests at {}: {problem}; check \
+             that address and the network",
+            peer.address()
+        ))
     }
 
     /// Whether entries wait too long for a majority to write them, here or at the leader that this replica follows. It
@@ -261,9 +273,9 @@ impl Replica {
         &self.health
     }
 
-    /// The addresses of the other members.
-    pub(super) fn addresses(&self) -> &PeerAddresses {
-        &self.addresses
+    /// The connections to the other members.
+    pub(super) fn links(&self) -> &GrpcLinks {
+        &self.links
     }
 
     /// This replica's addresses in the list of members, if it is in it.
@@ -273,23 +285,18 @@ impl Replica {
         own.map(|(_, member)| member)
     }
 
-    /// What is wrong when the list of members has other addresses of this replica than its own.
+    /// What is wrong if the members know this replica by another peer address than its own. A changed client address is
+    /// published automatically.
     pub(super) fn address_mismatch(&self, config: &Config) -> Option<String> {
         let node = self.identity.node_id;
         let listed = self.listed_address()?;
         // A replica that listens on all addresses and advertises none does not know its own.
         let is_known =
-            |given: &str, listen: SocketAddr| !given.is_empty() || !listen.ip().is_unspecified();
-        let mut own = listed.clone();
-        if is_known(&config.advertise_peer, config.listen_peer) {
-            own.peer_addr = config.peer_addr();
-        }
-        if is_known(&config.advertise_client, config.listen_client) {
-            own.client_addr = config.client_addr();
-        }
-        let text = |member: &Member| format!("{}={}", member.peer_addr, member.client_addr);
-        let (known, own) = (text(&listed), text(&own));
-        (own != known).then(|| {
+            !config.advertise_peer.is_empty() || !config.listen_peer.ip().is_unspecified();
+        (is_known && config.peer_addr() != listed.peer_addr).then(|| {
+            let client = Some(config.attributes().client_address).filter(|it| !it.is_empty());
+            let known = format!("{}={}", listed.peer_addr, listed.client_addr);
+            let own = format!("{}={}", config.peer_addr(), client.unwrap_or(listed.client_addr));
             format!(
                 "this replica is registered as {known} but advertises {own}; run `quorate member update {node} \
                  {own}` (`quorate member relocate` if most replicas have moved), or correct quorate.advertise"

@@ -1,9 +1,10 @@
 //! TLS for this replica's ports and outgoing connections, built from the configured files.
 
 use std::path::Path;
+use std::time::Duration;
 
 use quorate_rpc::channel::ChannelOptions;
-use quorate_rpc::tls::{TlsCredentials, TlsError, is_replica_certificate};
+use quorate_rpc::tls::{TlsCredentials, TlsError};
 use quorate_rpc::{ServerTls, with_causes};
 
 use super::ServerError;
@@ -17,8 +18,8 @@ pub(crate) struct PortSecurity {
     pub(super) client_port: Option<ServerTls>,
     /// Connections to the peers' port of other replicas.
     pub(super) peers: ChannelOptions,
-    /// Connections to the leader's clients' port, over which calls are forwarded.
-    pub(super) forward: ChannelOptions,
+    /// Connections to data nodes, and to the client port of a leader below feature level 7.
+    pub(super) clients: ChannelOptions,
 }
 
 impl PortSecurity {
@@ -64,33 +65,17 @@ impl PortSecurity {
             (Some(port), Some(calls))
         };
         let section = "quorate.client.tls";
-        let (client_port, forward) = if let Some(cert) = &client.cert {
+        let (client_port, client_calls) = if let Some(cert) = &client.cert {
             let mut authorities: Vec<&Path> = [&client.ca, &peer.ca, &config.client_server_ca]
                 .into_iter()
                 .filter_map(|path| path.as_deref())
                 .collect();
-            if authorities.is_empty() && config.initial_cluster.members.len() == 1 {
-                // A single replica forwards nothing.
-                authorities.push(cert);
-            }
             if authorities.is_empty() {
-                return Err(ServerError::Security(format!(
-                    "{section} is set, but neither {section}.ca nor quorate.peer.tls.ca is: replicas forward \
-                     requests to the leader's client port and need a CA to verify its certificate; set \
-                     {section}.serverCa"
-                )));
+                authorities.push(cert);
             }
             // With roles, a caller can show a token instead of a certificate. One that shows neither has no role.
             let port = ServerTls::for_clients(client, &authorities, config.access.enabled);
             let port = port.map_err(in_section(section))?;
-            if config.access.enabled
-                && (config.has_open_port()
-                    || config.etcd_client_api && !config.access.certificates.is_empty())
-                && !is_replica_certificate(cert).map_err(in_section(section))?
-            {
-                // Otherwise the leader would not learn on whose behalf a request is forwarded.
-                return Err(in_section(section)(TlsError::NotAPeer(cert.clone())));
-            }
             let calls = port.client_tls();
             (Some(port), Some(calls))
         } else {
@@ -98,13 +83,15 @@ impl PortSecurity {
         };
         let options = |tls| ChannelOptions {
             tls,
+            // One lost SYN is retransmitted after a second.
+            connect_timeout: Duration::from_secs(2),
             ..ChannelOptions::default()
         };
         Ok(Self {
             peer_port,
             client_port,
             peers: options(peer_calls),
-            forward: options(forward),
+            clients: options(client_calls),
         })
     }
 

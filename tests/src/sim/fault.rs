@@ -61,8 +61,10 @@ impl Nemesis {
             61..65 => self.propose_late().await,
             65..70 => self.replace_member().await,
             70..76 => self.jump_clock(),
-            76..86 => self.storm().await,
-            86..91 => self.reset(),
+            76..82 => self.storm().await,
+            82..86 => self.add_latency().await,
+            86..88 => self.reset(),
+            88..91 => self.refuse_one_link().await,
             91..96 => self.kill_data_node().await,
             96..98 => self.pause_data_node(),
             _ => {
@@ -108,8 +110,8 @@ impl Nemesis {
     }
 
     /// Cuts off the leader from all followers but those that it needs for a quorum. Then one of these restarts, so fast
-    /// that the lease it granted still runs, and is cut off from the leader. With the others it could elect a new
-    /// leader too early.
+    /// that the lease it granted still runs, and is cut off from the leader. With the others it can elect a new leader
+    /// while the old one still has its lease.
     async fn restart_the_last_follower(&self) {
         let world = &self.cluster.world;
         let ids = self.cluster.ids();
@@ -248,6 +250,36 @@ impl Nemesis {
         world.set_weather(weather);
         tokio::time::sleep(self.some_time()).await;
         world.set_weather(CALM);
+    }
+
+    /// Moves the replicas up to 200 ms of round trip apart.
+    async fn add_latency(&self) {
+        let world = &self.cluster.world;
+        let latency = world.between(Duration::from_millis(15), Duration::from_millis(100));
+        world.note(format_args!("replicas are {latency:?} apart"));
+        world.set_replica_latency(latency);
+        tokio::time::sleep(self.some_time() * 2).await;
+        world.set_replica_latency(Duration::ZERO);
+    }
+
+    /// One replica gets false evidence that another has exited. It sees the same if that one has a new address that DNS
+    /// does not have yet, or if another cluster has taken over the address.
+    async fn refuse_one_link(&self) {
+        let world = &self.cluster.world;
+        let to = self.victim();
+        let mut others = self.cluster.ids();
+        others.retain(|id| *id != to);
+        let at = usize::try_from(world.draw(0, others.len() as u64)).unwrap_or(0);
+        let Some(&from) = others.get(at) else {
+            return;
+        };
+        let (from, to) = (Place::Replica(from), Place::Replica(to));
+        let mut links = vec![(from, to)];
+        links.extend(world.chance(500).then_some((to, from)));
+        world.note(format_args!("connections refused: {links:?}"));
+        links.iter().for_each(|(from, to)| world.refuse(*from, *to));
+        tokio::time::sleep(self.some_time()).await;
+        links.iter().for_each(|(from, to)| world.accept(*from, *to));
     }
 
     fn reset(&self) {

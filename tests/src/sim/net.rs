@@ -10,8 +10,10 @@ use futures::StreamExt;
 use futures::stream::BoxStream;
 use quorate_raft_store::{Member, MemberId};
 use quorate_replica::consensus::AppendRequest;
-use quorate_replica::transport::{CallKind, LinkError, MemberLink, MemberLinks};
-use tokio::sync::mpsc;
+use quorate_replica::transport::{
+    CallKind, Contact, LinkError, MemberLink, MemberLinks, RoundTrip,
+};
+use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -22,6 +24,8 @@ use super::world::Place;
 const WINDOW: usize = 64;
 /// How long calls of a dead replica take to fail.
 const DEAD_PAUSE: Duration = Duration::from_millis(50);
+/// How long a refused connection attempt takes, beyond its round trip.
+const ATTEMPT: Duration = Duration::from_millis(1);
 
 fn broken(reason: impl ToString) -> LinkError {
     LinkError {
@@ -44,6 +48,7 @@ pub(super) struct SimLinks {
     pub(super) life: CancellationToken,
 }
 
+#[async_trait]
 impl MemberLinks for SimLinks {
     fn link(&self, target: MemberId, _member: &Member) -> Arc<dyn MemberLink> {
         Arc::new(SimLink {
@@ -52,6 +57,40 @@ impl MemberLinks for SimLinks {
             target,
             life: self.life.clone(),
         })
+    }
+
+    fn contact(&self, member: MemberId) -> Contact {
+        let world = &self.cluster.world;
+        let (from, to) = (Place::Replica(self.own), Place::Replica(member));
+        let round_trip = world.replica_latency() * 2;
+        let is_refused = world.is_refused(from, to) || self.cluster.running(member).is_none();
+        let is_open = world.is_open(from, to);
+        Contact {
+            is_connected: is_open && !is_refused,
+            // The last attempt began a round trip ago.
+            refused_at: (is_open && is_refused).then(|| Instant::now() - round_trip - ATTEMPT),
+            round_trip: RoundTrip {
+                typical: round_trip,
+                shortest: round_trip,
+            },
+        }
+    }
+
+    fn changes(&self) -> watch::Receiver<()> {
+        self.cluster.world.connection_changes()
+    }
+
+    async fn accepts_connections(&self, member: MemberId, timeout: Duration) -> bool {
+        let world = &self.cluster.world;
+        let is_open = world.is_open(Place::Replica(self.own), Place::Replica(member));
+        let round_trip = world.replica_latency() * 2;
+        tokio::time::sleep(if is_open {
+            round_trip.min(timeout)
+        } else {
+            timeout
+        })
+        .await;
+        round_trip < timeout && self.contact(member).is_connected
     }
 }
 
@@ -81,7 +120,8 @@ impl SimLink {
             if !world.carry(from, to, what).await {
                 futures::future::pending::<()>().await;
             }
-            let answer = match self.cluster.running(self.target) {
+            let peer = self.cluster.running(self.target);
+            let answer = match peer.filter(|_| !world.is_refused(from, to)) {
                 None => Err(refused("connection refused")),
                 Some(peer) => {
                     let life = peer.life.clone();
@@ -134,15 +174,17 @@ impl MemberLink for SimLink {
     async fn append(
         &self,
         bodies: BoxStream<'static, Bytes>,
-        timeout: Duration,
+        _: Duration,
     ) -> Result<BoxStream<'static, Result<Bytes, LinkError>>, LinkError> {
-        // As in HTTP/2, requests flow while the headers of the answer are still awaited.
+        let (from, to) = (Place::Replica(self.own), Place::Replica(self.target));
+        let is_refused = self.life.is_cancelled() || self.cluster.world.is_refused(from, to);
+        let Some(peer) = self.cluster.running(self.target).filter(|_| !is_refused) else {
+            tokio::time::sleep(DEAD_PAUSE).await;
+            return Err(refused("connection refused"));
+        };
+        // As in HTTP/2, requests flow before the other side has accepted the stream.
         let (answers, receiver) = mpsc::channel(WINDOW);
-        if let Some(peer) = self.cluster.running(self.target) {
-            tokio::spawn(pipeline(self.clone(), peer, bodies, answers));
-        }
-        self.exchange("open", timeout, |_| async { Ok(Bytes::new()) })
-            .await?;
+        tokio::spawn(pipeline(self.clone(), peer, bodies, answers));
         Ok(drain(receiver).boxed())
     }
 
@@ -166,6 +208,7 @@ impl MemberLink for SimLink {
         let world = &self.cluster.world;
         let (from, to) = (Place::Replica(self.own), Place::Replica(self.target));
         let resets = world.resets(from, to);
+        let is_reset = || world.resets(from, to) != resets;
         let Some(peer) = self.cluster.running(self.target) else {
             tokio::time::sleep(world.pipeline_transit()).await;
             return Err(refused("connection refused"));
@@ -175,14 +218,14 @@ impl MemberLink for SimLink {
             let mut snapshot = consensus.take_snapshot(&vote, &meta).map_err(broken)?;
             while let Some(chunk) = chunks.next().await {
                 tokio::time::sleep(world.pipeline_transit()).await;
-                if !world.pass(from, to, resets, "snapshot").await {
+                if !world.pass(from, to, is_reset, "snapshot").await {
                     return Err(broken("the connection broke"));
                 }
                 snapshot.push(&chunk).map_err(broken)?;
             }
             let installed = snapshot.install().await.map_err(broken);
             tokio::time::sleep(world.pipeline_transit()).await;
-            if !world.pass(to, from, resets, "snapshot installed").await {
+            if !world.pass(to, from, is_reset, "snapshot installed").await {
                 return Err(broken("the connection broke"));
             }
             installed
@@ -290,9 +333,11 @@ async fn deliver(
     mut on_the_way: mpsc::Receiver<(Instant, Bytes)>,
     arrived: mpsc::Sender<Bytes>,
 ) -> bool {
+    let (own, target) = (Place::Replica(link.own), Place::Replica(link.target));
+    let is_reset = || link.cluster.world.resets(own, target) != resets;
     while let Some((at, message)) = on_the_way.recv().await {
         tokio::time::sleep_until(at).await;
-        if !link.cluster.world.pass(from, to, resets, what).await {
+        if !link.cluster.world.pass(from, to, is_reset, what).await {
             return false;
         }
         if arrived.send(message).await.is_err() {

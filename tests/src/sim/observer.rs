@@ -1,5 +1,5 @@
-//! The checks during a run: at most one replica has a leader lease, replicas agree at every applied index, none stops
-//! unexpectedly, and reads meet their guarantees.
+//! The checks during a run: a replaced leader stops when its lease expires, replicas agree at every applied index, none
+//! stops unexpectedly, and reads meet their guarantees.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,6 +9,7 @@ use quorate_coord::{CoordError, Coordinator};
 use quorate_jepsen::history::{Call, Op, Outcome};
 use quorate_meta::invariants;
 use quorate_rpc::proto::quorate::admin::{ListChannelsRequest, ListSegmentsRequest};
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::check::lineage;
@@ -31,7 +32,8 @@ const READ: Duration = Duration::from_millis(700);
 pub(super) async fn watch(cluster: Arc<Cluster>, stop: CancellationToken) {
     let world = cluster.world.clone();
     let mut digests: BTreeMap<u64, [u8; 32]> = BTreeMap::new();
-    let lease = cluster.config.raft.election_max;
+    // When each term was first seen to be served.
+    let mut served: BTreeMap<u64, Instant> = BTreeMap::new();
     let mut looks = 0;
     while !stop.is_cancelled() {
         tokio::time::sleep(LOOK).await;
@@ -40,13 +42,16 @@ pub(super) async fn watch(cluster: Arc<Cluster>, stop: CancellationToken) {
         for (id, running) in cluster.all_running() {
             let coordinator = &running.coordinator;
             cluster.led(id);
+            let timing = coordinator.consensus().timing();
+            let lease = timing.election_max.max(timing.slow_peer_timeout);
             // After a clock stood still, a lease that has ended may seem to run.
             let is_even = |clocks: Arc<SimClocks>| !clocks.stood_still_within(lease);
             if let Ok(scope) = coordinator.scope()
                 && scope.check_lease().is_ok()
                 && cluster.clocks(id).is_some_and(is_even)
             {
-                acting.push((id, scope.term));
+                acting.push((id, scope.term, lease));
+                served.entry(scope.term).or_insert_with(Instant::now);
             }
             let consensus = coordinator.consensus();
             let applied = consensus.store().applied();
@@ -69,8 +74,16 @@ pub(super) async fn watch(cluster: Arc<Cluster>, stop: CancellationToken) {
                 }
             }
         }
-        if acting.len() > 1 {
-            world.violation(format!("several replicas have a leader lease: {acting:?}"));
+        // A successor does not wait for the lease, but no quorum renews it once the successor is elected.
+        for (id, term, lease) in acting {
+            if let Some((later, _)) = served
+                .range(term + 1..)
+                .find(|(_, at)| at.elapsed() > lease)
+            {
+                world.violation(format!(
+                    "r{id} has a leader lease in term {term}, long after term {later} began"
+                ));
+            }
         }
     }
 }

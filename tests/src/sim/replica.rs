@@ -382,6 +382,7 @@ impl Cluster {
             // It was removed meanwhile.
             wind_down(running);
         }
+        self.world.connections_changed();
         Ok(())
     }
 
@@ -460,6 +461,7 @@ impl Cluster {
                 _ => {}
             }
         });
+        self.world.connections_changed();
         wind_down(running);
     }
 }

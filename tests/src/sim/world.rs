@@ -12,7 +12,7 @@ use std::time::Duration;
 use quorate_raft_store::MemberId;
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
 /// A machine or a program of the simulation.
@@ -76,6 +76,10 @@ struct Inner {
     weather: Weather,
     /// Directed links that are cut, with the number of faults that cut them.
     cuts: BTreeMap<(Place, Place), u32>,
+    /// Directed links on which new connections are refused, with the number of faults that cause it.
+    refusals: BTreeMap<(Place, Place), u32>,
+    /// The time that every message between replicas takes in addition, with a jitter of a tenth.
+    replica_latency: Duration,
     paused: BTreeMap<Place, Instant>,
     resets: BTreeMap<(Place, Place), u64>,
     clocks: BTreeMap<MemberId, WallClock>,
@@ -88,6 +92,7 @@ pub struct World {
     start: Instant,
     inner: Mutex<Inner>,
     violated: Notify,
+    connections: watch::Sender<()>,
 }
 
 impl World {
@@ -104,6 +109,8 @@ impl World {
                 events: 0,
                 weather: CALM,
                 cuts: BTreeMap::new(),
+                refusals: BTreeMap::new(),
+                replica_latency: Duration::ZERO,
                 paused: BTreeMap::new(),
                 resets: BTreeMap::new(),
                 clocks: BTreeMap::new(),
@@ -111,6 +118,7 @@ impl World {
                 seen: BTreeSet::new(),
             }),
             violated: Notify::new(),
+            connections: watch::Sender::new(()),
         }
     }
 
@@ -208,8 +216,64 @@ impl World {
     pub fn heal(&self) {
         let mut inner = self.hold();
         inner.cuts.clear();
+        inner.refusals.clear();
         inner.paused.clear();
         inner.weather = CALM;
+        inner.replica_latency = Duration::ZERO;
+    }
+
+    /// Resets the connections from one place to another, and refuses new ones until [`accept`](Self::accept).
+    pub fn refuse(&self, from: Place, to: Place) {
+        let mut inner = self.hold();
+        *inner.refusals.entry((from, to)).or_default() += 1;
+        *inner.resets.entry((from, to)).or_default() += 1;
+        self.connections_changed();
+    }
+
+    /// Ends one fault's refusal.
+    pub fn accept(&self, from: Place, to: Place) {
+        if let Some(count) = self.hold().refusals.get_mut(&(from, to)) {
+            *count = count.saturating_sub(1);
+        }
+        self.connections_changed();
+    }
+
+    pub(super) fn is_refused(&self, from: Place, to: Place) -> bool {
+        self.hold()
+            .refusals
+            .get(&(from, to))
+            .is_some_and(|count| *count > 0)
+    }
+
+    /// Whether packets pass in both directions.
+    pub(super) fn is_open(&self, a: Place, b: Place) -> bool {
+        !self.is_cut(a, b) && !self.is_cut(b, a)
+    }
+
+    /// Notifies replicas that a connection has closed or can be opened.
+    pub(super) fn connections_changed(&self) {
+        self.connections.send_replace(());
+    }
+
+    pub(super) fn connection_changes(&self) -> watch::Receiver<()> {
+        self.connections.subscribe()
+    }
+
+    /// Sets the time that a message between replicas takes in one direction.
+    pub fn set_replica_latency(&self, latency: Duration) {
+        self.hold().replica_latency = latency;
+    }
+
+    pub(super) fn replica_latency(&self) -> Duration {
+        self.hold().replica_latency
+    }
+
+    /// The latency of one message between replicas.
+    fn distance(&self) -> Duration {
+        match self.replica_latency() {
+            Duration::ZERO => Duration::ZERO,
+            latency => self.between(latency * 9 / 10, latency * 11 / 10),
+        }
     }
 
     fn is_cut(&self, from: Place, to: Place) -> bool {
@@ -285,7 +349,10 @@ impl World {
 
     /// Delivers a message. Returns false if it got lost, which the sender does not learn.
     pub async fn carry(&self, from: Place, to: Place, what: &str) -> bool {
-        let (delay, lost) = self.transit();
+        let (mut delay, lost) = self.transit();
+        if let (Place::Replica(_), Place::Replica(_)) = (from, to) {
+            delay += self.distance();
+        }
         self.while_paused(from).await;
         if lost || self.is_cut(from, to) {
             self.note(format_args!("{from}>{to} {what} lost"));
@@ -306,11 +373,17 @@ impl World {
             delay += Duration::from_millis(200);
             lost = self.transit().1;
         }
-        delay
+        delay + self.distance()
     }
 
     /// Delivers a message of a pipeline once the link is open. Returns false if the pipeline is broken.
-    pub async fn pass(&self, from: Place, to: Place, resets: u64, what: &str) -> bool {
+    pub async fn pass(
+        &self,
+        from: Place,
+        to: Place,
+        is_reset: impl Fn() -> bool,
+        what: &str,
+    ) -> bool {
         self.while_paused(from).await;
         self.while_paused(to).await;
         let since = Instant::now();
@@ -321,7 +394,7 @@ impl World {
             }
             tokio::time::sleep(STALL_POLL).await;
         }
-        let whole = self.resets(from, to) == resets;
+        let whole = !is_reset();
         let end = if whole { "" } else { " pipeline reset" };
         self.note(format_args!("{from}>{to} {what}{end}"));
         whole

@@ -123,6 +123,19 @@ impl Coordinator {
         })
     }
 
+    /// Records the members' names and etcd URLs, also while disks are nearly full.
+    ///
+    /// # Errors
+    /// This replica does not lead, or has no quorum, or the feature level is too low.
+    pub async fn publish_members(&self, members: pb::MembersRow) -> Result<()> {
+        let members = Some(members);
+        let command = Command::PublishMembers(pb::PublishMembers { members });
+        self.scope()?
+            .propose_fenced_essential(command)
+            .await
+            .map(drop)
+    }
+
     /// Records what this leader sees of the replicas. Nothing is proposed if events have told all of it.
     ///
     /// # Errors

@@ -110,8 +110,8 @@ impl Options {
     /// Longer election timeouts, so that a slow machine alone causes no election. For tests of other causes.
     #[must_use]
     pub fn patient(self) -> Self {
-        self.set("quorate.raft.electionMin", "600ms")
-            .set("quorate.raft.electionMax", "1200ms")
+        self.set("quorate.raft.electionMin", "1800ms")
+            .set("quorate.raft.electionMax", "2400ms")
     }
 
     /// Limits how many files a replica may have open. It cannot raise that limit itself.

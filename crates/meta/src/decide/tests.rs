@@ -16,6 +16,7 @@ mod gc;
 mod import;
 mod index;
 mod life;
+mod members;
 mod milvus;
 mod milvus_move;
 mod missing;

@@ -123,6 +123,8 @@ pub enum StateChange {
     ForgetEvent(EventKind, u64),
     /// What events have told of the replicas.
     Replicas(pb::ReplicasRow),
+    /// What the members have published about themselves.
+    Members(pb::MembersRow),
 }
 
 /// A row write as bytes. Keys have the table byte.
@@ -246,6 +248,7 @@ impl StateChange {
             StateChange::Event(number, row) => put(key::event(*number), row.as_ref()),
             StateChange::ForgetEvent(_, number) => delete(key::event(*number)),
             StateChange::Replicas(row) => put(key::replicas(), row),
+            StateChange::Members(row) => put(key::members(), row),
         })
     }
 }

@@ -51,6 +51,8 @@ pub mod table {
     pub const EVENT: u8 = 30;
     /// The one [`crate::pb::ReplicasRow`].
     pub const REPLICAS: u8 = 31;
+    /// The one [`crate::pb::MembersRow`].
+    pub const MEMBERS: u8 = 32;
     /// Tables of the store behind etcd's API, which names them itself: cold.
     pub const ETCD: RangeInclusive<u8> = 200..=208;
 }
@@ -79,6 +81,7 @@ pub fn table_name(table: u8) -> Option<&'static str> {
         table::TIME => "agreed time",
         table::EVENT => "events",
         table::REPLICAS => "replicas",
+        table::MEMBERS => "members",
         _ => return None,
     })
 }
@@ -268,6 +271,11 @@ pub fn parse_event(rest: &[u8]) -> Option<u64> {
 /// Key of the row that says what events have told of the replicas.
 pub fn replicas() -> Vec<u8> {
     vec![table::REPLICAS]
+}
+
+/// Key of the row with the members' attributes.
+pub fn members() -> Vec<u8> {
+    vec![table::MEMBERS]
 }
 
 /// Ranges of keys, in order, that cover all rows in memory; an empty end means no end. Left out are the log files and

@@ -202,6 +202,7 @@ fn read_row(
             StateChange::Event(number, Arc::new(row))
         }
         key::table::REPLICAS => StateChange::Replicas(decode!(pb::ReplicasRow)),
+        key::table::MEMBERS => StateChange::Members(decode!(pb::MembersRow)),
         _ => return Err(fail("unknown table; written by a newer release?".into())),
     }))
 }

@@ -49,6 +49,11 @@ impl State {
         self.singleton.store_id
     }
 
+    /// What the members have published about themselves, by node id.
+    pub fn member_attributes(&self) -> &[pb::MemberAttributes] {
+        &self.members.members
+    }
+
     /// Which way the metadata of a Milvus moves.
     pub fn milvus_move(&self) -> pb::MilvusMove {
         self.singleton.milvus_move()

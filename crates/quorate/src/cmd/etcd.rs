@@ -2,9 +2,8 @@
 
 use std::collections::BTreeSet;
 use std::ffi::OsString;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
-use quorate_rpc::tls::{allows_client_auth, is_issued_by};
 use quorate_server::config::etcd::{FLAGS, Invocation, Translation, VERSION, translate};
 use quorate_server::config::{Config, Origin, Running, Source};
 
@@ -85,7 +84,6 @@ pub(crate) async fn run(
     }
     let config = settings.config();
     reject_etcd_data(&config, translation.wal_dir.as_deref())?;
-    check_forwarding_certificate(&config)?;
     if let Some(ignored) = ignored(&translation) {
         tracing::info!("{ignored}");
     }
@@ -163,36 +161,5 @@ fn reject_etcd_data(config: &Config, wal_dir: Option<&Path>) -> Result<(), CliEr
         found.display(),
         database.display(),
         config.client_addr(),
-    )))
-}
-
-/// Followers forward requests to the leader's client URL, where each verifies the other's `--cert-file`. Without this
-/// check, only writes through a follower would fail.
-fn check_forwarding_certificate(config: &Config) -> Result<(), CliError> {
-    let is_alone = config.initial_cluster.members.len() == 1;
-    let Some(cert) = config.client_tls.cert.as_ref().filter(|_| !is_alone) else {
-        return Ok(());
-    };
-    let is_issued = |ca: &Option<PathBuf>| match ca {
-        Some(ca) => is_issued_by(cert, ca).map_err(CliError::failed),
-        None => Ok(false),
-    };
-    let client_ca = &config.client_tls.ca;
-    let problem = if client_ca.is_none() {
-        if is_issued(&config.peer_tls.ca)? || is_issued(&config.client_server_ca)? {
-            return Ok(());
-        }
-        "is not issued by a known CA; name its CA with --set quorate.client.tls.serverCa=FILE, or with \
-         --trusted-ca-file, which also requires client certificates"
-    } else if !is_issued(client_ca)? {
-        "is not issued by a CA in --trusted-ca-file; add its CA to that file"
-    } else if !allows_client_auth(cert).map_err(CliError::failed)? {
-        "is not valid as a client certificate; issue it with the extended key usages serverAuth and clientAuth"
-    } else {
-        return Ok(());
-    };
-    Err(CliError::usage(format!(
-        "members cannot forward requests to each other: --cert-file {} {problem}",
-        cert.display()
     )))
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use quorate_meta::text::format_duration;
-use quorate_rpc::proto::quorate::admin::{Port, StatusRequest, StatusResponse};
+use quorate_rpc::proto::quorate::admin::{PeerStatus, Port, StatusRequest, StatusResponse};
 use quorate_rpc::{Client, causes_of};
 use serde::Serialize;
 
@@ -59,6 +59,34 @@ struct ReplicaView {
     supported_feature_level: u32,
     /// Who can reach what; empty from older releases.
     ports: Vec<PortView>,
+    /// Its connections to the other members; empty from older releases.
+    peers: Vec<PeerView>,
+}
+
+#[derive(Debug, Serialize)]
+struct PeerView {
+    node_id: u64,
+    /// None while there is no connection.
+    round_trip_ms: Option<f64>,
+    /// Why requests cannot be sent to it.
+    problem: Option<String>,
+}
+
+impl PeerView {
+    fn of(peer: PeerStatus) -> Self {
+        Self {
+            node_id: peer.node_id,
+            round_trip_ms: (peer.round_trip_us > 0).then(|| peer.round_trip_us as f64 / 1000.0),
+            problem: Some(peer.problem).filter(|problem| !problem.is_empty()),
+        }
+    }
+
+    fn text(&self) -> String {
+        match self.round_trip_ms {
+            Some(ms) => format!("{}: {ms:.1} ms", self.node_id),
+            None => format!("{}: -", self.node_id),
+        }
+    }
 }
 
 #[derive(Clone, Debug, Serialize)]
@@ -132,9 +160,23 @@ pub(super) async fn ask_all(client: &Client) -> Answers {
     let mut answers = Answers::new();
     let mut known_nodes = BTreeSet::new();
     let mut to_ask: BTreeSet<String> = client.endpoints().into_iter().collect();
+    // The clusters at the given addresses. A member's listed address may have passed to another one.
+    let mut clusters: Option<BTreeSet<String>> = None;
     while !to_ask.is_empty() {
         let asked = join_all(to_ask.iter().map(|address| ask(client, address))).await;
+        let given = || {
+            asked
+                .iter()
+                .flatten()
+                .map(|it| it.cluster_id.clone())
+                .collect()
+        };
+        let clusters = clusters.get_or_insert_with(given);
         for (address, answer) in std::mem::take(&mut to_ask).into_iter().zip(asked) {
+            let answer = answer.and_then(|status| match &status.cluster_id {
+                id if id.is_empty() || clusters.contains(id) => Ok(status),
+                id => Err(format!("a replica of cluster {id} has this address")),
+            });
             if let Ok(status) = &answer {
                 // A replica reached under a second name is the same replica.
                 if status.node_id != 0 && !known_nodes.insert(status.node_id) {
@@ -351,6 +393,7 @@ fn replica_view(
         version: status.version,
         supported_feature_level: status.supported_feature_level,
         ports: status.ports.into_iter().map(port_view).collect(),
+        peers: status.peers.into_iter().map(PeerView::of).collect(),
     }
 }
 
@@ -436,6 +479,7 @@ fn text_of(view: &ClusterView) -> String {
         TableColumn::Number("last log"),
         TableColumn::Number("snapshot"),
         TableColumn::Text("version"),
+        TableColumn::Text("round trip to"),
     ];
     let rows = view.replicas.iter().map(|replica| {
         let mut row = vec![
@@ -459,6 +503,7 @@ fn text_of(view: &ClusterView) -> String {
                 replica.last_log_index.to_string(),
                 replica.snapshot_index.to_string(),
                 replica.version.clone(),
+                or_dash(Vec::from_iter(replica.peers.iter().map(PeerView::text)).join(", ")),
             ]),
         }
         row

@@ -1,159 +1,220 @@
-//! Heartbeats on slow disks and busy hosts (`docs/adr/0021-a-slow-member-is-not-a-failed-one.md`).
+//! Sends the leader's heartbeats: at each interval, and for each read barrier.
+//!
+//! openraft's own heartbeats are one at a time, and time out after one interval. These overlap, so the round trip can be
+//! longer than the interval, and a late response still counts.
 
-use std::sync::atomic::Ordering;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use futures::stream::BoxStream;
-use futures::{Stream, StreamExt, stream};
-use openraft::error::Fatal;
-use openraft::raft::{AppendEntriesRequest, StreamAppendResult};
-use quorate_raft_store::{LogId, TypeConfig, Vote};
-use quorate_runtime::tasks::run_once;
-use tokio::sync::mpsc;
-use tokio::time::{Instant, sleep, timeout};
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
+use openraft::async_runtime::watch::WatchReceiver;
+use openraft::raft::{AppendEntriesRequest, StreamAppendError};
+use openraft::vote::RaftLeaderId;
+use quorate_raft_store::{MemberId, TypeConfig, codec};
+use tokio::sync::Notify;
+use tokio::time::{Instant, sleep_until, timeout};
 
 use super::Consensus;
+use crate::transport::MemberLink;
 
-/// Appends of one stream that can wait for their responses; openraft's own pipeline is as long.
-const PIPELINE_MAX: usize = 64;
-/// Heartbeats pause for this many longest election timeouts: longer than a vote lease and an election.
-const PAUSE_TIMEOUTS: u32 = 3;
+/// Heartbeats to one member that may wait for their responses.
+const IN_FLIGHT_MAX: usize = 64;
+/// A response is awaited for at least this long.
+const TIMEOUT_MIN: Duration = Duration::from_secs(1);
+/// On a slow network, this many heartbeats for read barriers may be sent in one round trip.
+const PER_ROUND_TRIP: u32 = 16;
+/// Heartbeats pause for this many longest election timeouts: longer than the followers need for an election.
+const PAUSE_TIMEOUTS: u32 = 2;
 
-type Request = AppendEntriesRequest<TypeConfig>;
-type Response = Result<StreamAppendResult<TypeConfig>, Fatal<TypeConfig>>;
-
-/// The leader that this member has responded to last, and the last entry that it has acknowledged as durable.
-pub(super) type Acknowledged = Option<(Vote, Option<LogId>)>;
-
-/// Where the next response of a stream comes from.
-enum Source {
-    /// openraft, for a request with this vote.
-    Raft(Vote),
-    /// It is known already: the log matches up to this entry.
-    Known(Option<LogId>),
+/// Controls the task that sends heartbeats.
+#[derive(Default)]
+pub(super) struct Heartbeats {
+    wanted: Notify,
+    are_paused: AtomicBool,
+    is_muted: AtomicBool,
 }
 
-impl Consensus {
-    /// Passes appends to openraft, and responds to them in order.
-    ///
-    /// openraft responds to a heartbeat only when all earlier entries are synced, so stalled disks would end the
-    /// leader's quorum. A heartbeat that confirms nothing new is therefore acknowledged at once.
-    pub(super) fn respond_to_appends(
-        &self,
-        requests: impl Stream<Item = Request> + Send + 'static,
-    ) -> BoxStream<'static, Response> {
-        let (sources, next_source) = mpsc::channel(PIPELINE_MAX);
-        let consensus = self.clone();
-        // The responses end at the first rejection. The sender learns that only when its requests are dropped, too.
-        let responses_end = sources.clone();
-        let requests = requests.take_until(async move { responses_end.closed().await });
-        let for_raft = requests.filter_map(move |request| {
-            let (source, request) = consensus.route(request);
-            let sources = sources.clone();
-            async move {
-                sources.send(source).await.ok()?;
-                request
-            }
-        });
-        let responses = self.raft.stream_append(for_raft).boxed();
-        let start = Some((next_source, responses, self.acknowledged.clone()));
-        let merged = stream::unfold(start, async |state| {
-            let (mut next_source, mut responses, acknowledged) = state?;
-            let response = match next_source.recv().await? {
-                Source::Known(matching) => Ok(Ok(matching)),
-                Source::Raft(vote) => {
-                    let response = responses.next().await?;
-                    let Ok(Ok(matching)) = response else {
-                        return Some((response, None));
-                    };
-                    let mut last = acknowledged.lock();
-                    if last.is_none_or(|(of, last)| of != vote || last < matching) {
-                        *last = Some((vote, matching));
-                    }
-                    response
-                }
-            };
-            Some((response, Some((next_source, responses, acknowledged))))
-        });
-        merged.boxed()
-    }
-
-    /// Decides who responds to a request. Returns the request if openraft does.
-    fn route(&self, request: Request) -> (Source, Option<Request>) {
-        let (vote, previous) = (request.vote, request.prev_log_id);
-        let is_durable = |(of, last)| of == vote && previous <= last;
-        // A member acts on a later vote only after the log has it, so it still follows this leader.
-        let is_known = request.entries.is_empty()
-            && self.log.vote_while_writing() == Some(vote)
-            && self.acknowledged.lock().is_some_and(is_durable)
-            && self.failure().is_none();
-        if !is_known {
-            return (Source::Raft(vote), Some(request));
-        }
-        // It still resets the election timer, and brings the commit index.
-        let (raft, limit) = (self.raft.clone(), self.election_max);
-        tokio::spawn(run_once("heartbeat", async move {
-            let _ = timeout(limit, raft.append_entries(request)).await;
-        }));
-        (Source::Known(previous), None)
-    }
-
-    /// Sets whether the leader or quorum is taken to be slow, not gone, while it is silent. A leader then keeps its
-    /// lease for up to `slow_peer_timeout`.
-    pub fn wait_for_slow_peers(&self, waits: bool) {
-        self.waits_for_slow_peers.store(waits, Ordering::Relaxed);
-    }
-
-    /// See [`wait_for_slow_peers`](Self::wait_for_slow_peers).
-    pub fn waits_for_slow_peers(&self) -> bool {
-        self.waits_for_slow_peers.load(Ordering::Relaxed)
-    }
-
-    /// Whether this replica leads, and a quorum has responded to a request of the last `time`.
-    pub fn hears_quorum_within(&self, time: Duration) -> bool {
-        let is_recent = |term| self.has_quorum(term, |sent| self.acks.now() < sent.at + time);
-        self.leading_term().is_some_and(is_recent)
-    }
-
-    /// `time`, or longer while slow peers are waited for.
-    pub(super) fn extended(&self, time: Duration) -> Duration {
-        match self.waits_for_slow_peers() {
-            true => time.max(self.slow_peer_timeout),
-            false => time,
-        }
+impl Heartbeats {
+    /// Sends a heartbeat to every member, also during a pause.
+    pub(super) fn send_now(&self) {
+        self.wanted.notify_one();
     }
 
     /// Whether this leader must send nothing that would reset the followers' election timers.
-    pub(super) fn heartbeats_pause(&self) -> bool {
-        self.heartbeats_pause.load(Ordering::Relaxed)
+    pub(super) fn are_paused(&self) -> bool {
+        self.are_paused.load(Ordering::Relaxed)
     }
 
-    /// Pauses and resumes the heartbeats of a leader that has lost its quorum. Followers that still receive them would
-    /// otherwise never elect another one. openraft's own `quorum_loss_probe_interval` does not wait for slow peers.
-    /// Returns when the Raft node has stopped.
-    pub(super) async fn pause_heartbeats_without_quorum(&self) {
+    /// Stops or resumes heartbeats, whether or not there is a quorum.
+    pub(super) fn mute(&self, is_muted: bool) {
+        self.is_muted.store(is_muted, Ordering::Relaxed);
+    }
+}
+
+struct Follower {
+    link: Arc<dyn MemberLink>,
+    in_flight: usize,
+    sent_at: Instant,
+    is_owed: bool,
+}
+
+impl Follower {
+    /// When the heartbeat that it is owed may be sent; `None` if there is none, or a response must arrive first.
+    fn due(&self, spacing: Duration) -> Option<Instant> {
+        let wait = if self.in_flight == 0 {
+            Duration::ZERO
+        } else {
+            spacing
+        };
+        (self.is_owed && self.in_flight < IN_FLIGHT_MAX).then(|| self.sent_at + wait)
+    }
+}
+
+impl Consensus {
+    /// Sends heartbeats whenever this replica leads. Returns when the Raft node has stopped.
+    pub(super) async fn send_heartbeats(&self) {
         let mut changes = self.changes();
-        let (mut lost_at, mut elected) = (None, (None, Instant::now()));
         loop {
-            let term = self.leading_term();
-            if elected.0 != term {
-                elected = (term, Instant::now());
+            match self.leading_term() {
+                Some(term) => self.send_heartbeats_in(term).await,
+                None => self.heartbeats.are_paused.store(false, Ordering::Relaxed),
             }
-            let (leads, lease) = (term.is_some(), self.extended(self.lease));
-            let is_lost = leads && elected.1.elapsed() >= lease && !self.hears_quorum_within(lease);
-            let was_lost_at = lost_at.filter(|_| is_lost);
-            lost_at = was_lost_at.or(is_lost.then(Instant::now));
-            let phase = (self.election_max * PAUSE_TIMEOUTS).as_nanos().max(1);
-            let pauses =
-                was_lost_at.is_some_and(|at| (at.elapsed().as_nanos() / phase).is_multiple_of(2));
-            if self.heartbeats_pause.swap(pauses, Ordering::Relaxed) != pauses {
-                self.raft.runtime_config().heartbeat(!pauses);
+            // The change that has ended a term is still unseen here.
+            if !changes.next().await {
+                return;
+            }
+        }
+    }
+
+    async fn send_heartbeats_in(&self, term: u64) {
+        let mut changes = self.changes();
+        let mut followers = BTreeMap::new();
+        self.update_followers(&mut followers);
+        let mut pending = FuturesUnordered::new();
+        let (mut next_round, mut lost_at) = (Instant::now(), None);
+        let mut timer = std::pin::pin!(sleep_until(next_round));
+        while self.leading_term() == Some(term) {
+            let (now, timing) = (Instant::now(), self.timing());
+            if now >= next_round {
+                next_round = now + timing.heartbeat;
+                if !self.update_pause(&mut lost_at) {
+                    followers.values_mut().for_each(|it| it.is_owed = true);
+                }
+            }
+            let spacing = match self.quorum_distance() {
+                Some(round_trip) => timing.heartbeat.min(round_trip / PER_ROUND_TRIP),
+                None => timing.heartbeat,
+            };
+            let mut wake_at = next_round;
+            for (&id, follower) in &mut followers {
+                match follower.due(spacing) {
+                    Some(due) if due <= now => {
+                        (follower.is_owed, follower.sent_at) = (false, now);
+                        follower.in_flight += 1;
+                        let limit = timing.election_max.max(TIMEOUT_MIN);
+                        pending.push(self.send_heartbeat(term, id, follower.link.clone(), limit));
+                    }
+                    Some(due) => wake_at = wake_at.min(due),
+                    None => {}
+                }
+            }
+            // Setting a timer for each read barrier would cost more than its heartbeat.
+            if wake_at < timer.deadline() || timer.is_elapsed() {
+                timer.as_mut().reset(wake_at);
             }
             tokio::select! {
                 biased;
-                goes_on = changes.next() => if !goes_on { return },
-                () = sleep(self.election_max / 5), if leads => {}
+                goes_on = changes.next() => match goes_on {
+                    true => self.update_followers(&mut followers),
+                    false => return,
+                },
+                Some(id) = pending.next() => if let Some(follower) = followers.get_mut(&id) {
+                    follower.in_flight = follower.in_flight.saturating_sub(1);
+                },
+                () = self.heartbeats.wanted.notified() => {
+                    followers.values_mut().for_each(|it| it.is_owed = true);
+                }
+                () = &mut timer => {}
             }
         }
+    }
+
+    fn update_followers(&self, followers: &mut BTreeMap<MemberId, Follower>) {
+        let members = self.other_members();
+        followers.retain(|id, _| members.iter().any(|(member, _)| member == id));
+        for (id, member) in members {
+            followers.entry(id).or_insert_with(|| Follower {
+                link: self.links.link(id, &member),
+                in_flight: 0,
+                sent_at: Instant::now(),
+                is_owed: true,
+            });
+        }
+    }
+
+    /// Whether heartbeats pause now. Followers that hear a leader without a quorum would never elect another one, so it
+    /// alternates between pausing and sending. `lost_at` is when it lost its quorum.
+    fn update_pause(&self, lost_at: &mut Option<Instant>) -> bool {
+        let timing = self.timing();
+        let is_lost = !self.keeps_quorum(timing.lease());
+        *lost_at = is_lost.then(|| lost_at.unwrap_or_else(Instant::now));
+        let phase = (timing.election_max * PAUSE_TIMEOUTS + timing.slow_peer_timeout).as_nanos();
+        let pauses = lost_at.is_some_and(|at| (at.elapsed().as_nanos() / phase).is_multiple_of(2));
+        // Members that are down hear nothing anyway, and should find the leader as soon as they are back.
+        let pauses = pauses && !self.is_quorum_down();
+        let pauses = pauses || self.heartbeats.is_muted.load(Ordering::Relaxed);
+        self.heartbeats.are_paused.store(pauses, Ordering::Relaxed);
+        pauses
+    }
+
+    /// Sends one heartbeat, and records the response. Returns the member.
+    async fn send_heartbeat(
+        &self,
+        term: u64,
+        member: MemberId,
+        link: Arc<dyn MemberLink>,
+        limit: Duration,
+    ) -> MemberId {
+        let Some(request) = self.heartbeat_for(term, member) else {
+            return member;
+        };
+        let sent = self.acks.record_sent(term);
+        let response = link.heartbeat(codec::encode_append_request(&request), limit);
+        let Ok(Ok(response)) = timeout(limit, response).await else {
+            return member;
+        };
+        let Ok(response) = codec::decode_stream_append(&response) else {
+            return member;
+        };
+        // A member that lacks an entry still follows this leader.
+        if matches!(response, Ok(_) | Err(StreamAppendError::Conflict(_))) {
+            self.acks.record_answered(member, sent);
+        }
+        if response.is_err() {
+            // openraft must see the rejection itself. This fails only if it has stopped.
+            let _ = self.raft.trigger().heartbeat().await;
+        }
+        member
+    }
+
+    /// The heartbeat for a member; `None` if `term` is over. All its fields are from one moment.
+    fn heartbeat_for(
+        &self,
+        term: u64,
+        member: MemberId,
+    ) -> Option<AppendEntriesRequest<TypeConfig>> {
+        let metrics = self.raft.metrics();
+        let metrics = metrics.borrow_watched();
+        let matching = *metrics.replication.as_ref()?.get(&member)?;
+        let leads = metrics.vote.committed && metrics.vote.leader_id.term() == term;
+        leads.then(|| AppendEntriesRequest {
+            vote: metrics.vote,
+            prev_log_id: matching,
+            entries: Vec::new(),
+            leader_commit: metrics.cluster_committed,
+        })
     }
 }

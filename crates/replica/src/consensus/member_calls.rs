@@ -75,20 +75,15 @@ impl Consensus {
     /// Answers a vote or transfer request.
     ///
     /// # Errors
-    /// `Unavailable` while this voter may not vote yet, or when it has stopped.
+    /// `Malformed`, or `Unavailable` when this replica has stopped.
     pub async fn answer(&self, kind: CallKind, body: &[u8]) -> Result<Bytes, RaftCallError> {
         match kind {
             CallKind::Vote | CallKind::PreVote => {
-                if !self.may_vote() {
-                    return Err(RaftCallError::Unavailable(
-                        "this voter has just started; a leader lease that it granted earlier may still be valid".into(),
-                    ));
-                }
                 let vote = codec::decode_vote_request(body).map_err(malformed)?;
                 let granted = if kind == CallKind::Vote {
-                    self.raft.vote(vote).await
+                    self.answer_vote(vote).await
                 } else {
-                    self.raft.pre_vote(vote).await
+                    self.answer_pre_vote(vote).await
                 };
                 Ok(codec::encode_vote_response(&granted.map_err(stopped)?))
             }

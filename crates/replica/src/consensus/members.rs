@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::error::{ClientWriteError, MembershipError, RaftError};
-use openraft::{ChangeMembers, Instant as _, Precondition, RaftMetrics, TokioInstant};
+use openraft::{ChangeMembers, Precondition, RaftMetrics};
 use quorate_raft_store::types::{EntryPayload, LogId, Membership, term_of};
 use quorate_raft_store::{Member, MemberId, TypeConfig};
 
@@ -78,16 +78,6 @@ impl Consensus {
             .collect()
     }
 
-    /// Returns a function that finds a member in the current list.
-    pub fn directory(&self) -> impl Fn(MemberId) -> Option<Member> + Send + Sync + 'static {
-        let metrics = self.raft.server_metrics();
-        move |node| {
-            let metrics = metrics.borrow_watched();
-            let membership = metrics.membership_config.membership();
-            membership.get_node(&node).cloned()
-        }
-    }
-
     /// Term and index of the last entry of this replica's log; zeros when it is empty. While that entry is not applied,
     /// the term is that of the vote, which is never below the entry's.
     pub fn last_log(&self) -> (u64, u64) {
@@ -120,8 +110,7 @@ impl Consensus {
     /// # Errors
     /// This replica does not lead.
     pub fn membership_view(&self) -> Result<MembershipView> {
-        let patience = self.election_max * DOWN_TIMEOUTS;
-        self.group_by(|acked| TokioInstant::now() < acked + patience)
+        self.members_up_within(self.timing().election_max * DOWN_TIMEOUTS)
     }
 
     /// The same, but a member is up only if it has acknowledged what was sent after `since`. So one that has just died
@@ -130,24 +119,27 @@ impl Consensus {
     /// # Errors
     /// This replica does not lead.
     pub fn membership_view_since(&self, since: tokio::time::Instant) -> Result<MembershipView> {
-        let age = since.elapsed();
-        self.group_by(|acked| acked.elapsed() < age)
+        self.members_up_within(since.elapsed())
     }
 
-    fn group_by(&self, is_up: impl Fn(TokioInstant) -> bool) -> Result<MembershipView> {
+    fn members_up_within(&self, time: Duration) -> Result<MembershipView> {
         let metrics = self.metrics();
-        let Some(heartbeats) = metrics.heartbeat.as_ref() else {
+        if metrics.replication.is_none() {
             return Err(ConsensusError::NotLeader {
                 hint: self.leader().map(|(_, member)| member.client_addr),
             });
+        }
+        let is_up = |id: &MemberId| {
+            let answered = self.acks.answered_by(*id, metrics.current_term);
+            answered.is_some_and(|sent| self.acks.now() < sent.at + time)
         };
-        let mut up: BTreeSet<MemberId> = heartbeats
-            .iter()
-            .filter(|(_, acked)| acked.is_some_and(|acked| is_up(acked.into_inner())))
+        let membership = metrics.membership_config.membership();
+        let mut up: BTreeSet<MemberId> = membership
+            .nodes()
             .map(|(id, _)| *id)
+            .filter(is_up)
             .collect();
         up.insert(self.node_id());
-        let membership = metrics.membership_config.membership();
         Ok(MembershipView {
             voters: voters(membership),
             members: members(membership),
@@ -367,8 +359,7 @@ impl Consensus {
         }
         if self.leading_term() == Some(term) {
             // This replica still leads, but no longer serves. Without heartbeats the voters elect another leader.
-            let config = self.raft.runtime_config();
-            config.heartbeat(false);
+            self.heartbeats.mute(true);
             let wait = self.raft.wait(Some(timeout));
             let _ended = wait
                 .metrics(
@@ -376,7 +367,7 @@ impl Consensus {
                     "leadership ended",
                 )
                 .await;
-            config.heartbeat(true);
+            self.heartbeats.mute(false);
         }
         Err(ConsensusError::NotReady(format!(
             "node {target} did not take over leadership within {timeout:?}; `quorate status` shows the current leader"

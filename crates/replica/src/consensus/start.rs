@@ -8,14 +8,18 @@ use futures::future::BoxFuture;
 use openraft::async_runtime::watch::WatchReceiver;
 use quorate_raft_store::{LogStore, Member, MemberId, Raft, StateStore};
 use quorate_runtime::Opaque;
-use tokio::time::Instant;
+use quorate_runtime::tasks::run_restarting;
 
 use super::Consensus;
+use super::election::Election;
 use crate::error::{ConsensusError, Result};
 use crate::incoming_snapshot::Incoming;
 use crate::machine::MetaMachine;
 use crate::settings::{self, RaftConfig};
 use crate::transport::MemberNetwork;
+
+/// How long openraft may take to report its state.
+const START_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// What a Raft node is started with.
 pub struct ConsensusParts {
@@ -48,8 +52,7 @@ pub enum StartError {
 }
 
 impl Consensus {
-    /// Starts the Raft node in the current runtime. It votes and stands for election only after a longest election
-    /// timeout: a lease that it confirmed before a restart may still run.
+    /// Starts the Raft node in the current runtime.
     ///
     /// The future is boxed, or every crate that calls this would compile all of it again.
     ///
@@ -69,7 +72,7 @@ impl Consensus {
             .validate()
             .map_err(|error| StartError::Settings(error.to_string()))?;
         let network = start.network.with_transfers(store.transfers());
-        let (acks, handovers) = (network.acks(), network.handovers());
+        let (acks, handovers, links) = (network.acks(), network.handovers(), network.links());
         let log = Opaque::new(start.log.monitor());
         let raft = Raft::new(
             start.member_id,
@@ -80,45 +83,32 @@ impl Consensus {
         )
         .await
         .map_err(|fatal| StartError::Stopped(fatal.to_string()))?;
-        // openraft's voters grant no vote for this long after the last message of a leader.
-        let quiet = start.settings.election_max;
-        let delayed = raft.clone();
-        tokio::spawn(quorate_runtime::tasks::run_essential(
-            "election-delay",
-            async move {
-                tokio::time::sleep(quiet).await;
-                delayed.runtime_config().elect(true);
-            },
-        ));
+        // openraft publishes its first metrics a moment later, and the tasks below read the vote and members there.
+        let started = raft.with_raft_state(|state| *state.vote_ref()).await;
+        let vote = started.map_err(|fatal| StartError::Stopped(fatal.to_string()))?;
+        raft.wait(Some(START_TIMEOUT))
+            .metrics(|metrics| metrics.vote >= vote, "the first metrics")
+            .await
+            .map_err(|error| StartError::Stopped(error.to_string()))?;
         let consensus = Self {
             raft: Opaque::new(raft),
             store: Opaque::new(store),
             log,
             acks,
             handovers,
-            lease: quiet * 4 / 5,
-            election_max: quiet,
-            slow_peer_timeout: start.settings.slow_peer_timeout,
-            waits_for_slow_peers: Arc::default(),
-            heartbeats_pause: Arc::default(),
+            links,
+            election: Arc::new(Election::new(start.settings, vote)),
+            heartbeats: Arc::default(),
             acknowledged: Arc::default(),
             resigned: Arc::default(),
             read_only: Arc::default(),
-            votes_from: Instant::now() + quiet,
             incoming: Incoming::default(),
         };
-        let pausing = consensus.clone();
-        tokio::spawn(async move {
-            let run = || pausing.pause_heartbeats_without_quorum();
-            quorate_runtime::tasks::run_restarting("heartbeat-pause", run).await;
-        });
+        let own = consensus.clone();
+        tokio::spawn(async move { run_restarting("heartbeats", || own.send_heartbeats()).await });
+        let own = consensus.clone();
+        tokio::spawn(async move { run_restarting("elections", || own.run_elections()).await });
         Ok(consensus)
-    }
-
-    /// Whether this voter may grant votes. For one election timeout after its start it must not: it does not remember
-    /// when it last heard from a leader, whose lease may still run.
-    pub fn may_vote(&self) -> bool {
-        Instant::now() >= self.votes_from
     }
 
     /// Forms the cluster with these voters.

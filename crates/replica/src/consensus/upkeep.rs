@@ -1,5 +1,5 @@
-//! The controls that disk and data checks have over the Raft node: whether it campaigns, whether it accepts writes, and
-//! how much log it retains.
+//! The controls that disk and data checks have over the Raft node: whether it accepts writes, and how much log it
+//! retains.
 
 use std::sync::Arc;
 
@@ -19,11 +19,6 @@ pub struct OtherVoter {
 }
 
 impl Consensus {
-    /// Sets whether this replica may stand for election.
-    pub fn allow_campaign(&self, allowed: bool) {
-        self.raft.runtime_config().elect(allowed);
-    }
-
     /// Refuses writes for a reason, or takes them again. What a new leader has to write before it can serve reads is
     /// never refused.
     pub fn forbid_writes(&self, reason: Option<String>) {

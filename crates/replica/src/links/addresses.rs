@@ -2,90 +2,58 @@
 //! have moved, no leader could otherwise be elected to update the membership.
 
 use std::collections::BTreeMap;
-use std::sync::OnceLock;
 
-use parking_lot::Mutex;
-use quorate_raft_store::{Member, MemberId};
-
-type Lookup = Box<dyn Fn(MemberId) -> Option<Member> + Send + Sync>;
+use quorate_raft_store::MemberId;
 
 /// Peer addresses of the other members.
 #[derive(Default)]
-pub struct PeerAddresses {
-    members: OnceLock<Lookup>,
-    found: Mutex<BTreeMap<MemberId, Found>>,
-}
-
-struct Found {
-    address: String,
-    /// The listed address at that time. When the list changes, it is used again.
-    listed: String,
+pub(super) struct PeerAddresses {
+    listed: BTreeMap<MemberId, String>,
+    found: BTreeMap<MemberId, String>,
 }
 
 impl PeerAddresses {
-    /// Uses this list of members from now on.
-    pub fn set_directory(
-        &self,
-        members: impl Fn(MemberId) -> Option<Member> + Send + Sync + 'static,
-    ) {
-        // Only the replica that was just started calls this, once.
-        let _ = self.members.set(Box::new(members));
+    /// Takes the addresses in the membership, and returns those to connect to.
+    pub(super) fn set_listed(
+        &mut self,
+        listed: BTreeMap<MemberId, String>,
+    ) -> BTreeMap<MemberId, String> {
+        self.found
+            .retain(|id, _| listed.get(id) == self.listed.get(id));
+        self.listed = listed;
+        let mut addresses = self.listed.clone();
+        addresses.extend(self.found.clone());
+        addresses
     }
 
-    fn listed(&self, node: MemberId) -> Option<String> {
-        let member = self.members.get()?(node)?;
-        Some(member.peer_addr)
-    }
-
-    /// The address of a member; `otherwise` while the list does not have it.
-    pub fn address_of(&self, node: MemberId, otherwise: &str) -> String {
-        let listed = self.listed(node).unwrap_or_else(|| otherwise.to_owned());
-        let mut found = self.found.lock();
-        match found.get(&node) {
-            Some(found) if found.listed == listed => return found.address.clone(),
-            Some(_) => found.remove(&node),
-            None => None,
-        };
-        listed
-    }
-
-    /// Uses the address where a member was found, until the list changes.
-    pub fn override_address(&self, node: MemberId, address: &str) {
-        let Some(listed) = self.listed(node) else {
-            return;
-        };
-        let address = address.to_owned();
-        self.found.lock().insert(node, Found { address, listed });
+    /// Uses the address where a member was found, until its listed address changes. Returns whether it is a member.
+    pub(super) fn override_address(&mut self, member: MemberId, address: &str) -> bool {
+        let is_member = self.listed.contains_key(&member);
+        if is_member {
+            self.found.insert(member, address.to_owned());
+        }
+        is_member
     }
 }
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
-    use std::sync::Arc;
-
     use super::*;
 
     const MEMBER: MemberId = MemberId(2);
 
+    fn at(address: &str) -> BTreeMap<MemberId, String> {
+        BTreeMap::from([(MEMBER, address.to_owned())])
+    }
+
     #[test]
     fn what_was_found_counts_until_the_list_changes() {
-        let list = Arc::new(Mutex::new("a:1"));
-        let addresses = PeerAddresses::default();
-        assert_eq!(addresses.address_of(MEMBER, "new:1"), "new:1");
-        let read = list.clone();
-        addresses.set_directory(move |node| {
-            (node == MEMBER).then(|| Member {
-                peer_addr: (*read.lock()).to_owned(),
-                ..Member::default()
-            })
-        });
-        assert_eq!(addresses.address_of(MEMBER, "new:1"), "a:1");
-        addresses.override_address(MEMBER, "b:1");
-        assert_eq!(addresses.address_of(MEMBER, "a:1"), "b:1");
-        *list.lock() = "c:1";
-        assert_eq!(addresses.address_of(MEMBER, "a:1"), "c:1");
-        *list.lock() = "a:1";
-        assert_eq!(addresses.address_of(MEMBER, "a:1"), "a:1");
+        let mut addresses = PeerAddresses::default();
+        assert!(!addresses.override_address(MEMBER, "b:1"));
+        assert_eq!(addresses.set_listed(at("a:1")), at("a:1"));
+        assert!(addresses.override_address(MEMBER, "b:1"));
+        assert_eq!(addresses.set_listed(at("a:1")), at("b:1"));
+        assert_eq!(addresses.set_listed(at("c:1")), at("c:1"));
+        assert_eq!(addresses.set_listed(at("a:1")), at("a:1"));
     }
 }

@@ -71,20 +71,29 @@ impl ReplicationAcks {
     }
 
     /// Records that a request is about to be sent.
-    pub(super) fn record_sent(&self, term: u64) -> SentRequest {
+    pub(crate) fn record_sent(&self, term: u64) -> SentRequest {
         let at = self.now();
         let order = self.mark();
         SentRequest { term, order, at }
     }
 
     /// Records that a member follows the sender of this request.
-    pub(super) fn record_answered(&self, member: MemberId, sent: SentRequest) {
+    pub(crate) fn record_answered(&self, member: MemberId, sent: SentRequest) {
         self.answered.send_modify(|answered| {
             let newest = answered.entry(member).or_insert(sent);
             if newest.order < sent.order {
                 *newest = sent;
             }
         });
+    }
+
+    /// The newest request of `term` that a member has acknowledged.
+    pub(crate) fn answered_by(&self, member: MemberId, term: u64) -> Option<SentRequest> {
+        let answered = self.answered.borrow();
+        answered
+            .get(&member)
+            .copied()
+            .filter(|sent| sent.term == term)
     }
 
     /// Records that a member has the log of the leader of `term`, up to `index`.

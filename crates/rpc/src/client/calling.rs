@@ -14,6 +14,7 @@ use tonic::service::interceptor::InterceptedService;
 use super::attempt::{self, Ended};
 use super::targets::{Target, TargetSearch};
 use super::{Client, ClientError, LeaderChannel, RedirectInterceptor, Retry};
+use crate::headers;
 use crate::status::not_applied;
 
 /// An attempt with less time than this is not made: it could only turn a sure refusal into an unknown
@@ -128,7 +129,8 @@ impl<'a> Calling<'a> {
 
         let token = client.token_for(&target.address).await;
         let interceptor = RedirectInterceptor {
-            redirect: true,
+            redirect: self.turn.follows_redirects(),
+            cluster: client.targets().cluster(),
             accepts_stale: client.accepts_stale(self.started),
             timeout,
             token: token.clone(),
@@ -160,6 +162,7 @@ impl<'a> Calling<'a> {
     pub(super) fn answered(&self, attempt: &Attempt, metadata: &MetadataMap) {
         let address = &attempt.target.address;
         let mut targets = self.client.targets();
+        targets.note_cluster(address, metadata.get(headers::CLUSTER));
         targets.succeeded(address, attempt::leader_named(metadata));
         if let Some(since) = self.first_failure {
             targets.note_gap(since.elapsed());
@@ -179,6 +182,9 @@ impl<'a> Calling<'a> {
     ) -> Result<(), ClientError> {
         let (client, address) = (self.client, attempt.target.address);
         let ended = attempt::classify(&status);
+        if let Some(cluster) = status.metadata().get(headers::CLUSTER) {
+            client.targets().note_cluster(&address, Some(cluster));
+        }
         if let Ended::Answered = ended {
             // The token may have been renewed since it was read.
             let own = client.shared.options.token.as_ref();

@@ -7,12 +7,16 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use rand::RngExt;
+use tonic::metadata::AsciiMetadataValue;
 use tonic::transport::Channel;
 
 use super::ClientStats;
 
 /// Connections kept at most. Replicas are few, so only leaders that moved a lot add more.
 const CHANNELS_MAX: usize = 64;
+/// After this many rounds in which a redirect did not help, a request asks to be forwarded. The leader's client address
+/// may be unreachable from here, or belong to another cluster.
+const FUTILE_REDIRECTS_MAX: u32 = 2;
 
 #[derive(Debug)]
 pub(super) struct ClientTargets {
@@ -21,6 +25,10 @@ pub(super) struct ClientTargets {
     cursor: usize,
     channels: HashMap<String, Channel>,
     stats: ClientStats,
+    /// The cluster that requests are meant for.
+    cluster: Option<AsciiMetadataValue>,
+    /// The endpoints that last responded for another cluster, with its ID.
+    foreign: HashMap<String, AsciiMetadataValue>,
 }
 
 /// An address to try.
@@ -38,6 +46,9 @@ pub(super) struct TargetSearch {
     named: Option<String>,
     backoff: Duration,
     backoff_max: Duration,
+    /// Whether a replica has named the leader in this round.
+    was_redirected: bool,
+    futile_redirects: u32,
 }
 
 impl TargetSearch {
@@ -47,12 +58,20 @@ impl TargetSearch {
             named: None,
             backoff: backoff_initial.max(Duration::from_millis(1)),
             backoff_max,
+            was_redirected: false,
+            futile_redirects: 0,
         }
+    }
+
+    /// Whether the next attempt asks for a redirect, instead of being forwarded.
+    pub(super) fn follows_redirects(&self) -> bool {
+        self.futile_redirects < FUTILE_REDIRECTS_MAX
     }
 
     /// Starts another round and says how long to wait before it.
     pub(super) fn next_round(&mut self) -> Duration {
         self.tried.clear();
+        self.futile_redirects += u32::from(std::mem::take(&mut self.was_redirected));
         let whole = self.backoff.min(self.backoff_max);
         self.backoff = self.backoff.saturating_mul(2).min(self.backoff_max);
         whole.mul_f64(rand::rng().random_range(0.5..=1.0))
@@ -66,6 +85,35 @@ impl ClientTargets {
             cursor: 0,
             channels: HashMap::new(),
             stats: ClientStats::default(),
+            cluster: None,
+            foreign: HashMap::new(),
+        }
+    }
+
+    pub(super) fn cluster(&self) -> Option<AsciiMetadataValue> {
+        self.cluster.clone()
+    }
+
+    /// Records the cluster ID in a response from `address`. There is none if the request named the right cluster.
+    pub(super) fn note_cluster(&mut self, address: &str, reported: Option<&AsciiMetadataValue>) {
+        self.foreign.remove(address);
+        let Some(reported) = reported else {
+            return;
+        };
+        let own = self.cluster.get_or_insert_with(|| reported.clone());
+        if own == reported || !self.endpoints.iter().any(|endpoint| endpoint == address) {
+            return;
+        }
+        self.foreign.insert(address.to_owned(), reported.clone());
+        let agreeing = self.foreign.values().filter(|other| *other == reported);
+        if agreeing.count() > self.endpoints.len() / 2 {
+            tracing::warn!(
+                from = ?own,
+                to = ?reported,
+                "most endpoints now belong to another cluster; switching to it"
+            );
+            *own = reported.clone();
+            self.foreign.clear();
         }
     }
 
@@ -109,6 +157,7 @@ impl ClientTargets {
 
     /// `address` did not serve the call; it may have named the leader.
     pub(super) fn failed(&mut self, turn: &mut TargetSearch, address: &str, named: Option<String>) {
+        turn.was_redirected |= named.is_some();
         match named {
             Some(leader) if leader != address => {
                 turn.named = Some(leader.clone());
@@ -139,5 +188,27 @@ impl ClientTargets {
             self.channels.clear();
         }
         self.channels.insert(address.to_owned(), channel);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_client_switches_clusters_only_with_a_majority_of_its_endpoints() {
+        let [own, other] = ["own", "other"].map(AsciiMetadataValue::from_static);
+        let mut targets = ClientTargets::new(["a:1", "b:1", "c:1"].map(str::to_owned).into());
+        targets.note_cluster("a:1", Some(&own));
+        for address in ["a:1", "a:1", "redirected:1"] {
+            targets.note_cluster(address, Some(&other));
+        }
+        assert_eq!(targets.cluster(), Some(own.clone()));
+        // The first endpoint is back in the client's cluster.
+        targets.note_cluster("a:1", None);
+        targets.note_cluster("b:1", Some(&other));
+        assert_eq!(targets.cluster(), Some(own));
+        targets.note_cluster("c:1", Some(&other));
+        assert_eq!(targets.cluster(), Some(other));
     }
 }

@@ -54,7 +54,7 @@ impl Leadership for Election {
 
 struct Port {
     election: Arc<Election>,
-    serves: watch::Sender<bool>,
+    serves: watch::Sender<Availability>,
     /// Calls that went through the layer.
     calls: Arc<AtomicUsize>,
 }
@@ -63,7 +63,7 @@ impl Port {
     fn new() -> Self {
         Self {
             election: Arc::default(),
-            serves: watch::Sender::new(true),
+            serves: watch::Sender::new(Availability::Open),
             calls: Arc::default(),
         }
     }
@@ -153,7 +153,7 @@ async fn nobody_waits_for_a_leader_for_ever() {
     let answer = port.call(request(PUT), |_| Some(unled()));
     let closing = async {
         port.election.waiting.notified().await;
-        port.serves.send_replace(false);
+        port.serves.send_replace(Availability::Closed);
     };
     let (answer, ()) = tokio::join!(answer, closing);
     assert_eq!(refusal(&answer).1, told);
@@ -202,7 +202,7 @@ async fn who_asks_for_a_leader_is_told_that_there_is_none() {
         stream_end(Some(port.serves.subscribe()), None, ERROR_MAPPER),
     );
     let answer = answer.collect();
-    port.serves.send_replace(false);
+    port.serves.send_replace(Availability::NoQuorum);
     let trailers = answer.await.unwrap().trailers().cloned().unwrap();
     let status = Status::from_header_map(&trailers).unwrap();
     assert_eq!(status.message(), "no leader");

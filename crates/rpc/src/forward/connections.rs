@@ -4,7 +4,6 @@
 //! responses keeps its requests in flight until it is disconnected. To keep it from blocking other clients, a
 //! connection is never given more requests than the server's limit; further requests use another connection.
 
-use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 
 use http::Response;
@@ -13,14 +12,11 @@ use tonic::body::Body;
 use tonic::transport::Channel;
 
 use super::hold;
-use crate::channel::{self, ChannelOptions, ConnectError};
 
 /// Calls in flight over one connection. Servers of earlier releases answer 200.
 const CALLS_MAX: usize = 150;
 /// Connections to one leader. When all of them are full, further calls may have to wait.
 const CONNECTIONS_MAX: usize = 4;
-/// Leaders to which connections are kept; there is one leader at a time.
-const LEADERS_MAX: usize = 16;
 
 /// One connection. Each call in flight over it holds a clone.
 #[derive(Clone)]
@@ -57,22 +53,14 @@ impl LeaderConnection {
     }
 }
 
-/// All connections, by the leaders' addresses.
+/// The connections to one replica.
 #[derive(Default)]
-pub(super) struct LeaderConnections(Mutex<HashMap<String, Vec<LeaderConnection>>>);
+pub(super) struct LeaderConnections(Mutex<Vec<LeaderConnection>>);
 
 impl LeaderConnections {
-    /// A connection for one more call to this leader.
-    pub(super) fn take(
-        &self,
-        address: &str,
-        options: &ChannelOptions,
-    ) -> Result<LeaderConnection, ConnectError> {
-        let mut leaders = hold(&self.0);
-        if !leaders.contains_key(address) && leaders.len() >= LEADERS_MAX {
-            leaders.clear();
-        }
-        let own = leaders.entry(address.to_owned()).or_default();
+    /// A connection for one more request. `connect` makes another one if necessary.
+    pub(super) fn take(&self, connect: impl FnOnce() -> Channel) -> LeaderConnection {
+        let mut own = hold(&self.0);
         let is_calm = |first: &LeaderConnection| first.calls() < CALLS_MAX / 2;
         if own.first().is_some_and(is_calm) {
             // The other connections were opened for a peak.
@@ -85,21 +73,19 @@ impl LeaderConnections {
             .find(|connection| connection.calls() < CALLS_MAX)
             .or_else(|| freest().filter(|_| own.len() >= CONNECTIONS_MAX));
         if let Some(connection) = known {
-            return Ok(connection.clone());
+            return connection.clone();
         }
         let connection = LeaderConnection {
-            channel: channel::connect_shared(address, options)?,
+            channel: connect(),
             holders: Arc::default(),
         };
         own.push(connection.clone());
-        Ok(connection)
+        connection
     }
 
     /// Gives up a connection over which a call has failed: it may be dead.
-    pub(super) fn give_up(&self, address: &str, failed: &LeaderConnection) {
-        if let Some(own) = hold(&self.0).get_mut(address) {
-            own.retain(|connection| !connection.is(failed));
-        }
+    pub(super) fn give_up(&self, failed: &LeaderConnection) {
+        hold(&self.0).retain(|connection| !connection.is(failed));
     }
 }
 
@@ -111,17 +97,18 @@ mod tests {
     use http_body_util::Full;
 
     use super::*;
+    use crate::channel::{ChannelOptions, connect_lazy};
 
     const LEADER: &str = "127.0.0.1:1";
 
     impl LeaderConnections {
         /// The connection is opened by its first call, so never here.
         fn taken(&self) -> LeaderConnection {
-            self.take(LEADER, &ChannelOptions::default()).unwrap()
+            self.take(|| connect_lazy(LEADER, &ChannelOptions::default()).unwrap())
         }
 
         fn open(&self) -> usize {
-            hold(&self.0).get(LEADER).map_or(0, Vec::len)
+            hold(&self.0).len()
         }
     }
 
@@ -162,7 +149,7 @@ mod tests {
     async fn a_connection_that_failed_gets_no_more_calls() {
         let connections = LeaderConnections::default();
         let failed = connections.taken();
-        connections.give_up(LEADER, &failed);
+        connections.give_up(&failed);
         assert!(!connections.taken().is(&failed));
     }
 }

@@ -7,7 +7,7 @@ use tonic::Status;
 use tonic::body::Body;
 use tower::Service;
 
-use super::{Failure, Shared, deadline_of, read_body};
+use super::{Failure, Leader, Shared, deadline_of, read_body};
 use crate::etcd::met_no_leader;
 
 /// Among the extensions of a call: this replica has all that was acknowledged before the call, and is to answer it from
@@ -29,7 +29,7 @@ impl Shared {
     pub(super) async fn answer_here<S>(
         &self,
         inner: &mut S,
-        leader: &str,
+        leader: &Leader,
         request: http::Request<Body>,
     ) -> Result<OwnAnswer, S::Error>
     where

@@ -5,16 +5,17 @@ use crate::proto::quorate::meta::meta_client::MetaClient;
 use crate::proto::quorate::meta::{ListRequest, meta_server::MetaServer};
 use crate::proto::quorate::oracle::{AllocIdRequest, oracle_client::OracleClient};
 use crate::testing::{Answer, FakeOracle, Large, TestServer, ask_and_leave, dead_address};
-use crate::{CallBudget, RelayLayer, unimplemented_layer};
+use crate::{CallBudget, ChannelOptions, Dialer, RelayLayer, unimplemented_layer};
 use http_body::Frame;
 use http_body_util::StreamBody;
+use std::collections::HashMap;
 use std::convert::Infallible;
 use tokio::net::TcpStream;
 use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 use tonic::service::Routes;
-use tonic::{Request, Response};
+use tonic::{Code as GrpcCode, Request, Response};
 
 /// What a replica believes about the leader.
 struct Belief {
@@ -74,11 +75,7 @@ impl Replica {
         let layer = tower::ServiceBuilder::new()
             .layer(RelayLayer::new(closed.clone(), budget))
             .layer(unimplemented_layer("1.2.3"))
-            .layer(ForwardLayer::new(
-                belief.clone(),
-                ChannelOptions::default(),
-                true,
-            ))
+            .layer(ForwardLayer::new(belief.clone(), links(), true))
             .into_inner();
         let routes = oracle.routes().add_service(MetaServer::new(Large));
         let server = TestServer::start(layer, routes);
@@ -108,9 +105,32 @@ impl Replica {
 }
 
 fn there(leader: &str) -> LeaderLocation {
-    LeaderLocation::There {
+    let address: std::net::SocketAddr = leader.parse().unwrap();
+    LeaderLocation::There(Leader {
+        id: address.port().into(),
         client_addr: leader.to_owned(),
+    })
+}
+
+/// The test servers have one port, which is their peer port, too.
+#[derive(Default)]
+struct Links(Mutex<HashMap<u64, Arc<ForwardLink>>>);
+
+impl ForwardLinks for Links {
+    fn link(&self, leader: &Leader) -> Result<Arc<ForwardLink>, Status> {
+        let route = crate::peer::Route {
+            cluster_id: "c".to_owned(),
+            from: 1,
+            to: leader.id,
+        };
+        let dialer = Dialer::new(&leader.client_addr, &ChannelOptions::default()).unwrap();
+        let open = || Arc::new(ForwardLink::to_peer_port(&route, &dialer, &Arc::default()));
+        Ok(hold(&self.0).entry(leader.id).or_insert_with(open).clone())
     }
+}
+
+fn links() -> Arc<dyn ForwardLinks> {
+    Arc::new(Links::default())
 }
 
 fn plain() -> Request<AllocIdRequest> {
@@ -184,7 +204,7 @@ fn deadlines() -> (TestServer, ForwardLayer) {
         waiting: Notify::new(),
         leaderless: watch::Sender::new(Duration::ZERO),
     };
-    let layer = ForwardLayer::new(Arc::new(belief), ChannelOptions::default(), true);
+    let layer = ForwardLayer::new(Arc::new(belief), links(), true);
     (leader, layer)
 }
 
@@ -450,7 +470,7 @@ async fn a_follower_answers_a_read_itself_once_it_has_caught_up() {
             leader: leader.address.clone(),
             has_caught_up,
         };
-        let layer = ForwardLayer::new(Arc::new(follower), ChannelOptions::default(), true);
+        let layer = ForwardLayer::new(Arc::new(follower), links(), true);
         let own = tower::service_fn(move |call: http::Request<Body>| async move {
             assert!(call.extensions().get::<CaughtUp>().is_some());
             Ok::<_, Infallible>(match can_answer {
@@ -496,7 +516,7 @@ async fn taken(
     if let Some(read) = read {
         request = request.header(headers::READ, read);
     }
-    let layer = ForwardLayer::new(belief, ChannelOptions::default(), stale_reads);
+    let layer = ForwardLayer::new(belief, links(), stale_reads);
     let call = layer
         .layer(behind)
         .oneshot(request.body(Body::empty()).unwrap());

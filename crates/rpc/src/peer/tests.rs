@@ -168,7 +168,34 @@ fn link(address: &str) -> PeerLink {
         from: 1,
         to: 2,
     };
-    PeerLink::new(route, address, &ChannelOptions::default()).unwrap()
+    // The name is never looked up.
+    let dialer = Dialer::new("member.invalid:1", &ChannelOptions::default()).unwrap();
+    let dialer = dialer.at(address.parse().unwrap());
+    PeerLink::new(route, &dialer, &Handle::current())
+}
+
+#[test]
+fn a_route_survives_its_header_and_garbage_is_no_route() {
+    let route = Route {
+        cluster_id: "a/b".to_owned(),
+        from: 1,
+        to: u64::MAX,
+    };
+    assert_eq!(Route::from_header(&route.to_header().unwrap()), Some(route));
+    for garbage in ["", "1/2", "c/1/x", "c/-1/2", "c/1/2/"] {
+        assert_eq!(Route::from_header(&HeaderValue::from_static(garbage)), None);
+    }
+}
+
+#[tokio::test]
+async fn a_closed_connection_is_reported_without_a_request() {
+    let mut server = Echo::default().serve();
+    let link = link(&server.address);
+    link.hello(TIMEOUT).await.unwrap();
+    assert!(link.control_closed().now_or_never().is_none());
+    server.kill();
+    let closed = tokio::time::timeout(TIMEOUT, link.control_closed());
+    closed.await.unwrap();
 }
 
 #[tokio::test]

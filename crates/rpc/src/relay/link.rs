@@ -7,12 +7,16 @@ use std::task::{Context, Poll, ready};
 
 use futures::Stream;
 use futures::task::AtomicWaker;
-use tokio::sync::oneshot;
+use http::HeaderValue;
+use tokio::runtime::Handle;
+use tokio::sync::{oneshot, watch};
 use tonic::Status;
+use tonic::metadata::MetadataMap;
 use tonic::transport::Channel;
 
 use crate::channel::{MAX_DECODE_BYTES, MAX_ENCODE_BYTES};
 use crate::fair_turn::FairTurn;
+use crate::headers;
 use crate::proto::quorate::peer::relay_client::RelayClient;
 use crate::proto::quorate::peer::{ForwardedAnswer, ForwardedCall, ForwardedCalls};
 use crate::status::{Code, not_applied, to_grpc};
@@ -49,20 +53,37 @@ struct State {
 pub(crate) struct RelayLink {
     state: Mutex<State>,
     sender: AtomicWaker,
+    /// Set when the leader accepts the stream, and when the stream ends.
+    opened: watch::Sender<Option<Result<(), Status>>>,
 }
 
 impl RelayLink {
-    /// Opens a stream over this connection.
-    pub(crate) fn open(channel: Channel) -> Arc<Self> {
+    /// Opens a stream over this connection, with `route` as its [`ROUTE`](headers::ROUTE) header.
+    pub(crate) fn open(
+        channel: Channel,
+        route: Option<HeaderValue>,
+        runtime: &Handle,
+    ) -> Arc<Self> {
         let link = Arc::new(Self::default());
         let own = link.clone();
-        tokio::spawn(async move {
+        runtime.spawn(async move {
             // Waiting calls end even if the task panics.
-            let end = quorate_runtime::tasks::run_once("relay", own.clone().run(channel)).await;
+            let running = own.clone().run(channel, route);
+            let end = quorate_runtime::tasks::run_once("relay", running).await;
             let lost = || Status::unavailable("the connection to the leader failed");
             own.end(&end.unwrap_or_else(lost));
         });
         link
+    }
+
+    /// Waits until the leader has accepted the stream, or returns why the stream has ended.
+    pub(crate) async fn opened(&self) -> Result<(), Status> {
+        let mut opened = self.opened.subscribe();
+        // It cannot fail: `self` holds the sender.
+        let outcome = opened.wait_for(Option::is_some).await.ok();
+        outcome
+            .and_then(|outcome| outcome.clone())
+            .unwrap_or(Ok(()))
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -111,7 +132,7 @@ impl RelayLink {
     }
 
     /// Runs until the stream ends, and returns why it did.
-    async fn run(self: Arc<Self>, channel: Channel) -> Status {
+    async fn run(self: Arc<Self>, channel: Channel, route: Option<HeaderValue>) -> Status {
         let mut client = RelayClient::new(channel)
             .max_decoding_message_size(MAX_DECODE_BYTES)
             .max_encoding_message_size(MAX_ENCODE_BYTES);
@@ -119,9 +140,16 @@ impl RelayLink {
             link: self.clone(),
             turn: FairTurn::default(),
         };
-        match client.forward(sending).await {
+        let mut metadata = http::HeaderMap::new();
+        if let Some(route) = route {
+            metadata.insert(headers::ROUTE, route);
+        }
+        let mut request = tonic::Request::new(sending);
+        *request.metadata_mut() = MetadataMap::from_headers(metadata);
+        match client.forward(request).await {
             Ok(answers) => {
                 self.state().open = true;
+                self.opened.send_replace(Some(Ok(())));
                 self.sender.wake();
                 let mut answers = answers.into_inner();
                 loop {
@@ -155,6 +183,7 @@ impl RelayLink {
                 std::mem::take(&mut state.sent),
             )
         };
+        self.opened.send_replace(Some(Err(reason.clone())));
         self.sender.wake();
         for (call, reply) in waiting {
             let _ = reply.send(Err(Box::new(RelayError::Unsent(call, reason.clone()))));

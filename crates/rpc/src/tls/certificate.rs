@@ -47,43 +47,6 @@ impl Certificate {
     }
 }
 
-/// Whether the first certificate in a file has the name of replicas.
-///
-/// # Errors
-/// The file cannot be read, or contains no certificate.
-pub fn is_replica_certificate(file: &Path) -> Result<bool, TlsError> {
-    Ok(certificates(file)?.first().is_some_and(is_peer))
-}
-
-/// Whether the first certificate in a file may be used as a client certificate.
-///
-/// # Errors
-/// The file cannot be read, or contains no certificate.
-pub fn allows_client_auth(file: &Path) -> Result<bool, TlsError> {
-    let chain = certificates(file)?;
-    let Some(certificate) = chain.first().and_then(parse) else {
-        return Ok(false);
-    };
-    let usage = certificate.extended_key_usage().ok().flatten();
-    Ok(usage.is_none_or(|usage| usage.value.client_auth))
-}
-
-/// Whether a CA in the file `authorities` has issued a certificate of the chain in `file`. It compares names and key
-/// IDs, to find configuration mistakes; it verifies no signature.
-///
-/// # Errors
-/// A file cannot be read, or contains no certificate.
-pub fn is_issued_by(file: &Path, authorities: &Path) -> Result<bool, TlsError> {
-    let (chain, authorities) = (certificates(file)?, certificates(authorities)?);
-    let authorities: Vec<_> = authorities.iter().filter_map(parse).collect();
-    let mut chain = chain.iter().filter_map(parse);
-    Ok(chain.any(|shown| {
-        authorities
-            .iter()
-            .any(|authority| is_signed_by(&shown, authority))
-    }))
-}
-
 /// The certificates of `chain`, which one party shows, and those `authorities` that signed one of
 /// them: an old authority that signs nothing any more may expire.
 pub(super) fn needed(

@@ -121,7 +121,11 @@ impl ClientTls {
         ServerName::try_from(name.to_owned()).map_err(io::Error::other)
     }
 
-    async fn handshake(&self, host: &str, tcp: TcpStream) -> io::Result<TlsStream<TcpStream>> {
+    pub(crate) async fn handshake(
+        &self,
+        host: &str,
+        tcp: TcpStream,
+    ) -> io::Result<TlsStream<TcpStream>> {
         let name = self.server_name(host)?;
         let settings = self.credentials.current().await;
         let settings = match self.expected {

@@ -250,6 +250,12 @@ impl Translation {
             self.set_time(HEARTBEAT, "quorate.raft.heartbeat", heartbeat);
             self.set_time(ELECTION, "quorate.raft.electionMin", election);
             self.set_time(ELECTION, "quorate.raft.electionMax", election * 2);
+            // etcd does not wait longer for a leader that is only slow.
+            self.set_time(
+                ELECTION,
+                "quorate.raft.slowPeerTimeout",
+                Duration::from_millis(1),
+            );
         }
         Ok(())
     }

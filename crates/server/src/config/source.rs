@@ -224,6 +224,9 @@ pub fn read<V: Into<OsString>>(
         problems.extend(loaded.read_key(Origin::Flag(flag), key, value).err());
     }
     loaded.apply_milvus_defaults();
+    let timeouts = ["quorate.raft.electionMin", "quorate.raft.electionMax"];
+    loaded.config.raft.follows_round_trip =
+        !timeouts.iter().any(|key| loaded.given.contains_key(key));
     if problems.iter().all(ConfigError::is_tolerated) {
         problems.extend(loaded.config.validate().err());
     }

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_rpc::ConnectionHandles;
+use quorate_rpc::etcd::Availability;
 use quorate_rpc::tls::ServerConnection;
 use tokio::sync::watch;
 use tokio::time::sleep;
@@ -19,6 +20,8 @@ use crate::watchdog::Watchdog;
 
 /// Time between two checks of this replica's condition.
 const LOOK: Duration = Duration::from_millis(50);
+/// The same before it has served for the first time.
+const LOOK_STARTING: Duration = Duration::from_millis(5);
 /// How long callers have to read their last answers.
 const PARTING: Duration = Duration::from_millis(50);
 /// After this many longest election timeouts without a leader, callers are sent to other replicas.
@@ -26,7 +29,7 @@ const ELECTIONS: u32 = 3;
 
 /// Admits etcd's clients, or not.
 pub(super) struct EtcdAdmission {
-    is_open: watch::Sender<bool>,
+    availability: watch::Sender<Availability>,
     lines: ConnectionHandles,
     watchdog: Option<Arc<Watchdog>>,
 }
@@ -36,9 +39,10 @@ fn is_open(condition: Condition, unserved_for: Duration, election: Duration) -> 
     match condition {
         // No other replica takes writes either, and reads go on.
         Condition::Ready | Condition::Stalled => true,
-        Condition::Stopping | Condition::NoLeader | Condition::NoQuorum => {
-            unserved_for < election * ELECTIONS
-        }
+        Condition::Stopping
+        | Condition::NoLeader
+        | Condition::NoQuorum
+        | Condition::LeaderUnreachable => unserved_for < election * ELECTIONS,
         // It has never served since it was started.
         Condition::WaitingForInit | Condition::Starting | Condition::CatchingUp => false,
     }
@@ -48,22 +52,22 @@ impl EtcdAdmission {
     /// Closed at first. If this process hangs, the watchdog ends the connections that were admitted.
     pub(super) fn new(watchdog: Option<Arc<Watchdog>>) -> Self {
         Self {
-            is_open: watch::Sender::new(false),
+            availability: watch::Sender::new(Availability::Closed),
             lines: ConnectionHandles::default(),
             watchdog,
         }
     }
 
     /// Reports whether the port is open.
-    pub(super) fn is_open(&self) -> watch::Receiver<bool> {
-        self.is_open.subscribe()
+    pub(super) fn availability(&self) -> watch::Receiver<Availability> {
+        self.availability.subscribe()
     }
 
     /// Admits a caller; `None`: not this one.
     pub(super) fn admit(&self, mut caller: ServerConnection) -> Option<ServerConnection> {
         // Added before the check, so that a caller who comes while the port closes is hung up on, too.
         self.lines.add(caller.line());
-        if !*self.is_open.borrow() {
+        if *self.availability.borrow() == Availability::Closed {
             return None;
         }
         if let Some(watchdog) = &self.watchdog {
@@ -78,18 +82,23 @@ impl EtcdAdmission {
         host: &Host,
         closed: &CancellationToken,
     ) -> Infallible {
-        let election = host.config().raft.election_max;
         loop {
+            let election = host.timing().election_max;
             let condition = host.health_within().condition;
             let unserved_for = host.replica().map(|own| own.unserved_for());
             let can_serve = is_open(condition, unserved_for.unwrap_or_default(), election);
             let opens = can_serve && !closed.is_cancelled();
-            // Only changes are sent: every open stream wakes at them.
-            let has_changed = self.is_open.send_if_modified(|is_open| {
-                let was_open = std::mem::replace(is_open, opens);
-                was_open != opens
-            });
+            let now = match opens {
+                false => Availability::Closed,
+                true if host.is_quorum_down() => Availability::NoQuorum,
+                true => Availability::Open,
+            };
+            let has_changed = opens == (*self.availability.borrow() == Availability::Closed);
+            // First, so that no client that is admitted finds this replica not ready.
             host.admit_etcd_clients(opens);
+            // Only changes are sent: every open stream wakes at them.
+            self.availability
+                .send_if_modified(|before| std::mem::replace(before, now) != now);
             if has_changed && opens {
                 tracing::info!("accepting etcd clients");
             } else if has_changed {
@@ -101,8 +110,13 @@ impl EtcdAdmission {
                     "closed etcd client connections so that clients fail over: {why}"
                 );
             }
+            let look = if condition == Condition::Starting {
+                LOOK_STARTING
+            } else {
+                LOOK
+            };
             tokio::select! {
-                () = sleep(LOOK) => {}
+                () = sleep(look) => {}
                 () = closed.cancelled(), if opens => {}
             }
         }

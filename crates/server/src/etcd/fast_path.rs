@@ -202,9 +202,9 @@ impl SmallCalls {
                 self.services.count_small_write(&small, &sent);
                 self.services.answer_small(small, keys).await
             }
-            LeaderLocation::There { client_addr } => {
+            LeaderLocation::There(leader) => {
                 let request = &call.request;
-                let response = self.forward.forward_small(&client_addr, &caller, request);
+                let response = self.forward.forward_small(&leader, &caller, request);
                 response
                     .await
                     .inspect(|framed| self.host.note_own_write(framed))

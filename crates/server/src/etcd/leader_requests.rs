@@ -3,7 +3,6 @@
 use std::pin::pin;
 use std::time::Duration;
 
-use parking_lot::Mutex;
 use quorate_coord::Coordinator;
 use quorate_etcd::Candidate;
 use quorate_etcd::api::LeaseRevokeRequest;
@@ -11,19 +10,14 @@ use quorate_etcd_server::EtcdError;
 use quorate_raft_store::MemberId;
 use quorate_rpc::PeerLink;
 use quorate_rpc::answer_wait;
-use quorate_rpc::etcd::PATIENCE;
+use quorate_rpc::etcd::{PATIENCE, retry_pause};
 use quorate_rpc::forward::{LeaderLocation, Leadership};
-use quorate_rpc::peer::Route;
 use quorate_rpc::proto::quorate::peer::{ReadIndexResponse, WithdrawRequest};
 use quorate_rpc::status::not_applied;
 use tokio::time::{Instant, sleep, timeout_at};
 use tonic::{Code, Status};
 
 use crate::host::Host;
-use crate::replica::Replica;
-
-/// Pause before a retry: a leader that was just lost still counts as one for a moment.
-const PAUSE: Duration = Duration::from_millis(20);
 
 /// Confirms that this replica leads. Returns the index up to which another replica must apply the log to read what was
 /// acknowledged before.
@@ -124,38 +118,6 @@ impl Question for &WithdrawRequest {
     }
 }
 
-/// The connection to the leader that was asked last, with its id and address.
-#[derive(Default)]
-pub(super) struct LeaderLink(Mutex<Option<(MemberId, String, PeerLink)>>);
-
-impl LeaderLink {
-    fn of(&self, host: &Host, replica: &Replica) -> Result<PeerLink, Status> {
-        let (id, member) = replica
-            .coordinator()
-            .consensus()
-            .leader()
-            .ok_or_else(unled)?;
-        let address = replica.addresses().address_of(id, &member.peer_addr);
-        let mut last = self.0.lock();
-        if let Some((_, _, link)) = last
-            .as_ref()
-            .filter(|(to, at, _)| (*to, at) == (id, &address))
-        {
-            return Ok(link.clone());
-        }
-        let own = replica.identity();
-        let route = Route {
-            cluster_id: own.cluster_id.clone(),
-            from: own.node_id.0,
-            to: id.0,
-        };
-        let link = PeerLink::new(route, &address, host.options());
-        let link = link.map_err(|error| Status::internal(error.to_string()))?;
-        *last = Some((id, address, link.clone()));
-        Ok(link)
-    }
-}
-
 fn unled() -> Status {
     not_applied(Status::unavailable("no leader is available"))
 }
@@ -189,17 +151,19 @@ impl Host {
         }
     }
 
-    /// Waits for a leader after a refusal, so that the caller can try again.
+    /// Waits for a leader after a refusal, so that the caller can try again. `until` is [`PATIENCE`] after the first
+    /// attempt.
     ///
     /// # Errors
     /// The refusal, if no leader would answer otherwise, or time is up.
     pub(super) async fn next_leader(&self, refusal: Status, until: Instant) -> Result<(), Status> {
         // Another leader, or the same one later, may answer.
         let is_passing = refusal.code() == Code::Unavailable;
-        if !is_passing || Instant::now() + PAUSE >= until {
+        let pause = retry_pause(until - PATIENCE);
+        if !is_passing || Instant::now() + pause >= until {
             return Err(refusal);
         }
-        sleep(PAUSE).await;
+        sleep(pause).await;
         // The next round shows whether there is a leader.
         let _ = timeout_at(until, self.settled()).await;
         Ok(())
@@ -216,12 +180,11 @@ impl Host {
     ) -> Result<Q::Answer, Status> {
         let replica = self.replica().ok_or_else(unled)?;
         let leader = self.leader();
-        match leader {
+        let link = match &leader {
             LeaderLocation::Here => return question.answer_locally(replica.coordinator()).await,
             LeaderLocation::Unknown => return Err(unled()),
-            LeaderLocation::There { .. } => {}
-        }
-        let link = self.etcd().leader.of(self, &replica)?;
+            LeaderLocation::There(leader) => self.link_to(MemberId(leader.id))?,
+        };
         let timeout = until.saturating_duration_since(Instant::now());
         let answer = pin!(question.ask_peer(&link, timeout));
         let answer =

@@ -153,7 +153,11 @@ pub(crate) async fn serve(
         .layer(quorate_rpc::unimplemented_layer(env!("CARGO_PKG_VERSION")))
         .layer(CountLayer(host.call_counts().clone()))
         .layer(GateLayer(host.clone()))
-        .layer(EtcdLayer::new(host.clone(), door.is_open(), ERROR_MAPPER))
+        .layer(EtcdLayer::new(
+            host.clone(),
+            door.availability(),
+            ERROR_MAPPER,
+        ))
         .layer(MapResponseLayer::new(note_applied(host.clone())))
         .layer(shared.forward)
         .service(Routes::from(router).prepare());

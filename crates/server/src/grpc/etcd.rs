@@ -74,7 +74,7 @@ impl Services {
     /// The name of a request's client in `quorate keys`.
     fn client_of<R>(&self, request: &Request<R>) -> String {
         self.host
-            .client_name(request.extensions(), request.metadata().as_ref())
+            .caller_name(request.extensions(), request.metadata().as_ref())
     }
 
     /// Counts a request that writes this key.

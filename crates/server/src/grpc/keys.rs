@@ -6,7 +6,6 @@ use std::time::Duration;
 use futures::future::join_all;
 use quorate_etcd::inspect::lease_text;
 use quorate_etcd_server::{EtcdError, EtcdResult, KeyScope, merge_activity};
-use quorate_rpc::peer::{self, Route};
 use quorate_rpc::proto::quorate::keys::{self, keys_server::Keys};
 use quorate_rpc::proto::quorate::peer::{ActivityRequest, ActivityResponse, LeaseClient};
 use tonic::{Request, Response, Status};
@@ -32,26 +31,14 @@ impl Services {
     ) -> Result<(Vec<ActivityResponse>, Vec<u64>), Status> {
         let coordinator = self.host.coordinator()?;
         let consensus = coordinator.consensus();
-        let asked = consensus.other_members().into_iter().map(|(id, member)| {
-            let route = Route {
-                cluster_id: consensus.cluster_id(),
-                from: consensus.node_id().0,
-                to: id.0,
-            };
-            let request = ActivityRequest {
-                route: Some(route),
-                ..request.clone()
-            };
-            async move {
-                let asked = peer::activity(
-                    &member.peer_addr,
-                    request,
-                    self.host.options(),
-                    PEER_TIMEOUT,
-                );
-                (id.0, asked.await)
-            }
-        });
+        let ask = async |id| {
+            self.host
+                .link_to(id)?
+                .activity(request.clone(), PEER_TIMEOUT)
+                .await
+        };
+        let members = consensus.other_members().into_iter();
+        let asked = members.map(async |(id, _)| (id.0, ask(id).await));
         let (mut responses, mut missing) = (Vec::new(), Vec::new());
         for (id, response) in join_all(asked).await {
             match response {

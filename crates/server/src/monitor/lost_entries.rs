@@ -5,17 +5,15 @@ use std::path::Path;
 use std::time::Duration;
 
 use futures::future::join_all;
-use quorate_raft_store::{DataDirIdentity, LogMonitor, Member, MemberId, REJOIN};
-use quorate_rpc::PeerLink;
-use quorate_rpc::channel::ChannelOptions;
-use quorate_rpc::peer::Route;
+use quorate_raft_store::{LogMonitor, REJOIN};
+use quorate_replica::links::GrpcLinks;
 
 use super::{Host, Replica};
 use crate::retired;
 
 /// Time between two checks.
 const INTERVAL: Duration = Duration::from_secs(1);
-/// How long a start waits for the others' answers. Those that are up answer at once, unless their machines are busy.
+/// How long a start waits for the others' answers. Those that are down or starting refuse the connection at once.
 const START_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Why a log that ends at `position` cannot be used, if this replica has acknowledged more. Both are a term and an
@@ -38,20 +36,20 @@ fn lacking(folder: &Path, position: (u64, u64), acknowledged: (u64, u64)) -> Opt
 /// would notice that it has lost votes and entries.
 pub(crate) async fn find_lost_entries(
     folder: &Path,
-    identity: &DataDirIdentity,
-    members: Vec<(MemberId, Member)>,
+    links: &GrpcLinks,
     log: &LogMonitor,
-    options: &ChannelOptions,
 ) -> Option<String> {
-    let others = members.iter().filter(|(id, _)| *id != identity.node_id);
-    let asked = others.map(async |(id, member)| {
-        let route = Route {
-            cluster_id: identity.cluster_id.clone(),
-            from: identity.node_id.0,
-            to: id.0,
+    let asked = links.peers().into_values().map(async |peer| {
+        let asking = async {
+            peer.first_link(START_TIMEOUT)
+                .await?
+                .health(START_TIMEOUT)
+                .await
         };
-        let link = PeerLink::new(route, &member.peer_addr, options).ok()?;
-        let answer = link.health(START_TIMEOUT).await.ok()?;
+        let answer = tokio::time::timeout(START_TIMEOUT, asking)
+            .await
+            .ok()?
+            .ok()?;
         Some((answer.acknowledged_term, answer.acknowledged_index))
     });
     let acknowledged = join_all(asked).await.into_iter().flatten().max()?;

@@ -1,19 +1,16 @@
 //! Polls the other members for their disk and state status.
 
-use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
-use quorate_raft_store::{Member, MemberId, StateMark};
-use quorate_rpc::PeerLink;
-use quorate_rpc::peer::Route;
+use quorate_raft_store::{MemberId, StateMark};
 use quorate_rpc::proto::quorate::peer::{self, HealthResponse};
 use tokio::time::Instant;
 
 use super::disk::DiskState;
-use super::{Heard, Host, Replica};
+use super::{Heard, Replica};
 
 const INTERVAL: Duration = Duration::from_secs(1);
 const TIMEOUT: Duration = Duration::from_millis(900);
@@ -39,39 +36,24 @@ fn heard(answer: HealthResponse, applied: u64) -> Heard {
         row_hashes: answer.row_hashes.iter().filter_map(mark).collect(),
         leaderless: answer.leaderless,
         feature_level: answer.feature_level,
-        etcd_address: answer.etcd_address.clone(),
         acknowledged: (answer.acknowledged_term, answer.acknowledged_index),
         stalled: answer.stalled,
         told: Arc::new(answer),
     }
 }
 
-pub(super) async fn watch(host: &Host, replica: &Replica) -> Infallible {
+pub(super) async fn watch(replica: &Replica) -> Infallible {
     let consensus = replica.coordinator().consensus();
-    let mut links: BTreeMap<MemberId, (Member, PeerLink)> = BTreeMap::new();
     let mut tick = tokio::time::interval(INTERVAL);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
         tick.tick().await;
-        let members: BTreeMap<MemberId, Member> = consensus.other_members().into_iter().collect();
-        links.retain(|id, (member, _)| members.get(id) == Some(member));
-        for (id, member) in members {
-            let route = Route {
-                cluster_id: replica.identity().cluster_id.clone(),
-                from: replica.identity().node_id.0,
-                to: id.0,
-            };
-            // Replication reports an address that cannot be used.
-            if !links.contains_key(&id)
-                && let Ok(link) = PeerLink::new(route, &member.peer_addr, host.options())
-            {
-                links.insert(id, (member, link));
-            }
-        }
+        let links = replica.links().peers();
         let applied = replica.coordinator().applied_index();
-        let asked = links
-            .iter()
-            .map(async |(id, (_, link))| (*id, link.health(TIMEOUT).await));
+        let asked = links.iter().map(async |(id, peer)| {
+            let answer = async { peer.first_link(TIMEOUT).await?.health(TIMEOUT).await };
+            (*id, answer.await)
+        });
         let answers = join_all(asked).await;
         let others: Vec<MemberId> = consensus.other_voters().iter().map(|it| it.id).collect();
         let voters = others.len() + usize::from(consensus.is_voter());

@@ -30,6 +30,8 @@ pub struct Facts {
     pub caught_up: bool,
     /// The leader's entries wait too long for a majority to write them.
     pub stalled: bool,
+    /// Why it cannot send requests to the leader, although it hears from it.
+    pub leader_problem: Option<String>,
     /// The alarms that are on.
     pub alarms: Vec<(Alarm, String)>,
 }
@@ -49,6 +51,8 @@ pub enum Condition {
     NoQuorum,
     /// Nobody serves as the leader, though enough replicas answer.
     NoLeader,
+    /// There is a leader, but this replica cannot forward requests to it.
+    LeaderUnreachable,
     /// It lacks what was committed while it was away.
     CatchingUp,
     /// There is a leader, but no majority writes its entries: no write is acknowledged.
@@ -65,6 +69,7 @@ impl Condition {
             Self::Starting => "starting",
             Self::NoQuorum => "no-quorum",
             Self::NoLeader => "no-leader",
+            Self::LeaderUnreachable => "leader-unreachable",
             Self::CatchingUp => "catching-up",
             Self::Stalled => "stalled",
         }
@@ -95,6 +100,8 @@ pub fn report(facts: Facts) -> HealthReport {
         Condition::WaitingForInit
     } else if is_new {
         Condition::Starting
+    } else if !is_served && facts.leader_problem.is_some() {
+        Condition::LeaderUnreachable
     } else if !is_served && facts.answering < quorum {
         Condition::NoQuorum
     } else if !is_served {
@@ -125,6 +132,7 @@ pub fn report(facts: Facts) -> HealthReport {
         Condition::NoLeader => {
             "there is no leader; an election is in progress".to_owned()
         }
+        Condition::LeaderUnreachable => facts.leader_problem.unwrap_or_default(),
         Condition::CatchingUp => "this replica is still applying committed log entries".to_owned(),
         Condition::Stalled => {
             "the leader's log entries are waiting to be written by a majority of the voters: check the disks and \
@@ -190,6 +198,7 @@ mod tests {
             answering: 3,
             caught_up: true,
             stalled: false,
+            leader_problem: None,
             alarms: Vec::new(),
         }
     }
@@ -216,6 +225,10 @@ mod tests {
             condition(|f| f.served_ago = Some(silent)),
             Condition::NoLeader
         );
+        let cut_off = |f: &mut Facts| {
+            (f.served_ago, f.leader_problem) = (Some(silent), Some("refused".into()))
+        };
+        assert_eq!(condition(cut_off), Condition::LeaderUnreachable);
         let alone = |served_ago| {
             condition(|f| {
                 f.answering = 1;

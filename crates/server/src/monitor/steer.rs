@@ -38,8 +38,7 @@ pub(super) async fn watch(host: &Arc<Host>, replica: &Arc<Replica>) -> Infallibl
             }));
         }
         let duty = duty(&outlook(replica));
-        let has_no_leader = !consensus.waits_for_slow_peers();
-        consensus.allow_campaign(duty.campaign && has_no_leader && consensus.may_vote());
+        consensus.allow_campaign(duty.campaign);
         health
             .takes_entries
             .store(duty.take_entries, Ordering::Relaxed);

@@ -166,6 +166,16 @@ fn any_command() -> impl Strategy<Value = Command> {
                 session: format!("s{s}"),
             })
         }),
+        (0u64..4, 0u8..2).prop_map(|(node_id, name)| {
+            let members = vec![pb::MemberAttributes {
+                node_id,
+                name: format!("m{name}"),
+                etcd_url: String::new(),
+            }];
+            Command::PublishMembers(pb::PublishMembers {
+                members: Some(pb::MembersRow { members }),
+            })
+        }),
         (0i64..4, 0i64..4).prop_map(|(store_id, instead_of)| {
             Command::SetStore(pb::SetStore {
                 store_id,

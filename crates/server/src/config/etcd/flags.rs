@@ -155,7 +155,7 @@ pub static FLAGS: &[Flag] = &[
     mapped("--experimental-watch-progress-notify-interval", "`quorate.etcd.watchProgressInterval`"),
     mapped("--watch-progress-notify-interval", "the same, under etcd 3.6's name"),
     mapped("--heartbeat-interval", "`quorate.raft.heartbeat`"),
-    mapped("--election-timeout", "`quorate.raft.electionMin`, and twice that for `electionMax`"),
+    mapped("--election-timeout", "`quorate.raft.electionMin`, twice that for `electionMax`, and 1ms for `slowPeerTimeout`"),
     mapped("--log-level", "the log level, unless `QUORATE_LOG` is set"),
     mapped("--help", "prints this table").switch(),
     mapped("--version", "prints the versions").switch(),

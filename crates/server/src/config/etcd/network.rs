@@ -1,7 +1,7 @@
 //! Translates etcd's URLs, TLS flags and static bootstrap.
 //!
-//! etcd has no counterpart of the client port, so its API is served on the etcd port, where followers also forward
-//! their requests. The client port and the health port that the flags do not name are on loopback.
+//! etcd has no counterpart of the client port, so its API is served on the etcd port. The client port and the health
+//! port that the flags do not name are on loopback.
 
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -158,13 +158,6 @@ pub(super) fn translate(given: &Given, name: &str, out: &mut Translation) -> Res
     );
     let (peer, members) = members(given, name, listen_peer)?;
     out.set(ADVERTISE_PEER, "quorate.advertise.peer", &peer.address);
-    if members.len() > 1 && client.is_local() && !peer.is_local() {
-        return fail(format!(
-            "{ADVERTISE_CLIENT}: the other members forward requests to this URL, and cannot connect to {}; set an \
-             address at which they can reach this member",
-            client.address
-        ));
-    }
     if members
         .iter()
         .any(|member| member.has_tls != listen_peer.has_tls)

@@ -92,14 +92,14 @@ pub(super) static KEYS: &[Key] = &[
         AfterRestart,
         Time(MS),
         raft.election_min,
-        "minimum election timeout"
+        "shortest time without a heartbeat after which a follower starts an election; unless this or electionMax is set, at least 5 round trips"
     ),
     key!(
         "quorate.raft.electionMax",
         AfterRestart,
         Time(MS),
         raft.election_max,
-        "maximum election timeout; the leader lease is 4/5 of it"
+        "longest such time; the leader lease is 4/5 of it; unless this or electionMin is set, at least 10 round trips"
     ),
     key!(
         "quorate.raft.slowPeerTimeout",

@@ -1,32 +1,37 @@
 //! The etcd Cluster service, which lists the members.
 
 use quorate_etcd::api;
+use quorate_meta::pb::MemberAttributes;
 use quorate_rpc::proto::etcd::cluster_server::Cluster;
 use tonic::{Request, Response, Status};
 
 use super::unserved;
 use crate::grpc::{Answer, Services};
 
-/// An address as etcd writes it.
-fn url(address: &str, has_tls: bool) -> String {
-    let scheme = if has_tls { "https" } else { "http" };
-    format!("{scheme}://{address}")
-}
-
 impl Services {
-    /// All members. One that has not answered since this replica was started has no address for clients.
+    /// All members, also those that are down.
     fn members(&self) -> Result<Vec<api::Member>, Status> {
-        let config = self.host.config();
-        let has_tls = config.etcd_has_tls();
+        let scheme = if self.host.config().peer_insecure {
+            "http"
+        } else {
+            "https"
+        };
         let members = self.host.coordinator()?.consensus().status().members;
         let members = members.into_iter().map(|(id, member, is_voter)| {
-            let address = self.host.etcd_address(id);
-            let client = (!address.is_empty()).then(|| url(&address, has_tls));
+            let MemberAttributes { name, etcd_url, .. } =
+                self.host.attributes_of(id).unwrap_or_default();
             api::Member {
                 id: id.0,
-                name: self.host.member_name(id),
-                peer_ur_ls: vec![url(&member.peer_addr, !config.peer_insecure)],
-                client_ur_ls: client.into_iter().collect(),
+                name: if name.is_empty() {
+                    format!("quorate-{id}")
+                } else {
+                    name
+                },
+                peer_ur_ls: vec![format!("{scheme}://{}", member.peer_addr)],
+                client_ur_ls: Some(etcd_url)
+                    .filter(|url| !url.is_empty())
+                    .into_iter()
+                    .collect(),
                 is_learner: !is_voter,
             }
         });

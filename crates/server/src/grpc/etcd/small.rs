@@ -100,7 +100,7 @@ impl Services {
                 SmallCall::Txn(txn) => (first_written(txn)?, txn.encoded_len()),
             };
             let client = sender
-                .with_credentials(|extensions, headers| self.host.client_name(extensions, headers));
+                .with_credentials(|extensions, headers| self.host.caller_name(extensions, headers));
             Some((client, key, bytes))
         });
     }

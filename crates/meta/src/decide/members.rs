@@ -1,0 +1,38 @@
+//! Records the names and etcd URLs that the members publish.
+
+use super::{RejectReason, reject};
+use crate::command::CommandOutcome;
+use crate::feature;
+use crate::pb;
+use crate::state::{Delta, State, StateChange};
+
+const MEMBERS_MAX: usize = 100;
+/// The longest name or URL.
+const ATTRIBUTE_BYTES_MAX: usize = 4096;
+
+/// Replaces the attributes of all members.
+pub(super) fn publish(state: &State, cmd: &pb::PublishMembers, out: &mut Delta) -> CommandOutcome {
+    if state.feature_level() < feature::MEMBER_ATTRIBUTES {
+        return reject(
+            RejectReason::IllegalState,
+            "member attributes are not available until every replica supports them",
+        );
+    }
+    let mut row = cmd.members.clone().unwrap_or_default();
+    let is_large = |member: &pb::MemberAttributes| {
+        member.name.len().max(member.etcd_url.len()) > ATTRIBUTE_BYTES_MAX
+    };
+    if row.members.len() > MEMBERS_MAX || row.members.iter().any(is_large) {
+        let problem = format!(
+            "at most {MEMBERS_MAX} members can be published, with names and URLs of up to {ATTRIBUTE_BYTES_MAX} bytes"
+        );
+        return reject(RejectReason::Invalid, problem);
+    }
+    row.members.sort_by_key(|member| member.node_id);
+    row.members.dedup_by_key(|member| member.node_id);
+    if row == state.members {
+        return CommandOutcome::already();
+    }
+    out.changes.push(StateChange::Members(row));
+    CommandOutcome::done()
+}

@@ -1,0 +1,97 @@
+//! Responds to the leader's appends, and to its heartbeats even while the disk stalls
+//! (`docs/adr/0021-a-slow-member-is-not-a-failed-one.md`).
+
+use futures::stream::BoxStream;
+use futures::{Stream, StreamExt, stream};
+use openraft::error::Fatal;
+use openraft::raft::{AppendEntriesRequest, StreamAppendResult};
+use quorate_raft_store::{LogId, TypeConfig, Vote};
+use quorate_runtime::tasks::run_once;
+use tokio::sync::mpsc;
+use tokio::time::timeout;
+
+use super::Consensus;
+
+/// Appends of one stream that can wait for their responses; openraft's own pipeline is as long.
+const PIPELINE_MAX: usize = 64;
+
+type Request = AppendEntriesRequest<TypeConfig>;
+type Response = Result<StreamAppendResult<TypeConfig>, Fatal<TypeConfig>>;
+
+/// The leader that this member has responded to last, and the last entry that it has acknowledged as durable.
+pub(super) type Acknowledged = Option<(Vote, Option<LogId>)>;
+
+/// Where the next response of a stream comes from.
+enum Source {
+    /// openraft, for a request with this vote.
+    Raft(Vote),
+    /// It is known already: the log matches up to this entry.
+    Known(Option<LogId>),
+}
+
+impl Consensus {
+    /// Passes appends to openraft, and responds to them in order.
+    ///
+    /// openraft responds to a heartbeat only when all earlier entries are synced, so stalled disks would end the
+    /// leader's quorum. A heartbeat that confirms nothing new is therefore acknowledged at once.
+    pub(super) fn respond_to_appends(
+        &self,
+        requests: impl Stream<Item = Request> + Send + 'static,
+    ) -> BoxStream<'static, Response> {
+        let (sources, next_source) = mpsc::channel(PIPELINE_MAX);
+        let consensus = self.clone();
+        // The responses end at the first rejection. The sender learns that only when its requests are dropped, too.
+        let responses_end = sources.clone();
+        let requests = requests.take_until(async move { responses_end.closed().await });
+        let for_raft = requests.filter_map(move |request| {
+            let (source, request) = consensus.route(request);
+            let sources = sources.clone();
+            async move {
+                sources.send(source).await.ok()?;
+                request
+            }
+        });
+        let responses = self.raft.stream_append(for_raft).boxed();
+        let start = Some((next_source, responses, self.acknowledged.clone()));
+        let merged = stream::unfold(start, async |state| {
+            let (mut next_source, mut responses, acknowledged) = state?;
+            let response = match next_source.recv().await? {
+                Source::Known(matching) => Ok(Ok(matching)),
+                Source::Raft(vote) => {
+                    let response = responses.next().await?;
+                    let Ok(Ok(matching)) = response else {
+                        return Some((response, None));
+                    };
+                    let mut last = acknowledged.lock();
+                    if last.is_none_or(|(of, last)| of != vote || last < matching) {
+                        *last = Some((vote, matching));
+                    }
+                    response
+                }
+            };
+            Some((response, Some((next_source, responses, acknowledged))))
+        });
+        merged.boxed()
+    }
+
+    /// Decides who responds to a request. Returns the request if openraft does.
+    fn route(&self, request: Request) -> (Source, Option<Request>) {
+        let (vote, previous) = (request.vote, request.prev_log_id);
+        self.note_append(&vote);
+        let is_durable = |(of, last)| of == vote && previous <= last;
+        // A member acts on a later vote only after the log has it, so it still follows this leader.
+        let is_known = request.entries.is_empty()
+            && self.log.vote_while_writing() == Some(vote)
+            && self.acknowledged.lock().is_some_and(is_durable)
+            && self.failure().is_none();
+        if !is_known {
+            return (Source::Raft(vote), Some(request));
+        }
+        // It still brings the commit index.
+        let (raft, limit) = (self.raft.clone(), self.timing().election_max);
+        tokio::spawn(run_once("heartbeat", async move {
+            let _ = timeout(limit, raft.append_entries(request)).await;
+        }));
+        (Source::Known(previous), None)
+    }
+}

@@ -1,0 +1,83 @@
+//! Reports the state of the connections to the other members: round trips, and the alarms `peer-unreachable` and
+//! `network-slow`.
+
+use std::convert::Infallible;
+use std::time::Duration;
+
+use quorate_coord::alarm::Alarm;
+use quorate_rpc::proto::quorate::admin::PeerStatus;
+
+use super::{Condition, Host, Replica};
+
+const INTERVAL: Duration = Duration::from_millis(500);
+/// Consecutive checks that must find the network too slow. A busy host can delay a few measurements.
+const SLOW_CHECKS: u32 = 4;
+
+/// The connection to each other member.
+pub(crate) fn peer_statuses(replica: &Replica) -> Vec<PeerStatus> {
+    let peers = replica.links().peers().into_iter();
+    let statuses = peers.map(|(id, peer)| {
+        let contact = peer.contact();
+        let round_trip = Some(contact.round_trip.typical).filter(|_| contact.is_connected);
+        PeerStatus {
+            node_id: id.0,
+            round_trip_us: round_trip.map_or(0, |time| time.as_micros() as u64),
+            problem: peer
+                .problem()
+                .map(|problem| problem.text)
+                .unwrap_or_default(),
+        }
+    });
+    statuses.collect()
+}
+
+pub(super) async fn watch(host: &Host, replica: &Replica) -> Infallible {
+    let mut slow_checks = 0u32;
+    loop {
+        tokio::time::sleep(INTERVAL).await;
+        host.alarms()
+            .set(Alarm::PeerUnreachable, unreachable(host, replica));
+        let slow = too_slow(host, replica);
+        slow_checks = if slow.is_some() {
+            slow_checks.saturating_add(1)
+        } else {
+            0
+        };
+        host.alarms().set(
+            Alarm::NetworkSlow,
+            slow.filter(|_| slow_checks >= SLOW_CHECKS),
+        );
+    }
+}
+
+/// A member that is only down raises no alarm: `quorate status` shows it.
+fn unreachable(host: &Host, replica: &Replica) -> Option<String> {
+    let health = host.health_within();
+    if health.condition == Condition::LeaderUnreachable {
+        return Some(health.reason);
+    }
+    let rejections = replica
+        .links()
+        .peers()
+        .into_iter()
+        .filter_map(|(id, peer)| {
+            let problem = peer.problem().filter(|problem| problem.is_rejection)?;
+            Some(format!("node {id} at {}: {}", peer.address(), problem.text))
+        });
+    Some(rejections.collect::<Vec<_>>().join("; ")).filter(|text| !text.is_empty())
+}
+
+fn too_slow(host: &Host, replica: &Replica) -> Option<String> {
+    let voters = replica.coordinator().consensus().other_voters().into_iter();
+    let contacts =
+        voters.filter_map(|voter| Some((voter.id, replica.links().peer(voter.id)?.contact())));
+    let connected = contacts.filter(|(_, contact)| contact.is_connected);
+    let (round_trip, id) = connected
+        .map(|(id, contact)| (contact.round_trip.shortest, id))
+        .max()?;
+    let advice = host.config().raft.too_slow(round_trip)?;
+    Some(format!(
+        "the round trip to node {id} is {} ms: {advice}",
+        round_trip.as_millis()
+    ))
+}

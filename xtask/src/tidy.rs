@@ -1,6 +1,7 @@
 //! Checks what no compiler does: that documents, rules, files, tests and variables exist wherever code or documentation
 //! names them, and that the documentation describes today's product.
 
+mod assertions;
 mod diary;
 mod figures;
 mod links;
@@ -49,6 +50,7 @@ impl fmt::Display for Finding {
 pub(crate) fn findings(tree: &Tree) -> Vec<Finding> {
     let mut findings = Vec::new();
     module_layout(tree, &mut findings);
+    assertions::check(tree, &mut findings);
     figures::check(tree, &mut findings);
     links::check(tree, &mut findings);
     names::check(tree, &mut findings);

@@ -13,6 +13,7 @@ use quorate_meta::decide::limits::{
 };
 use quorate_meta::state::ANNOTATION_BYTES_MAX;
 use quorate_meta::validation;
+use quorate_replica::ROUND_TRIP_MAX;
 use quorate_replica::machine::events::WATCHES_BYTES_MAX;
 use quorate_rpc::channel::{CALLS_MAX, HEADERS_BYTES_MAX};
 use quorate_rpc::json;
@@ -92,6 +93,11 @@ pub static LIMITS: &[Limit] = &[
         "client connections per replica",
         "`quorate.connections`",
         "first request rejected, connection closed; forwarded requests are still served",
+    ),
+    count(
+        "round trip between replicas in milliseconds; tested up to 200",
+        ROUND_TRIP_MAX.as_millis() as u64,
+        "the alarm `network-slow`; timeouts stop growing, and connections may fail",
     ),
     count(
         "peer port connections, besides those reserved for replicas",

@@ -136,7 +136,7 @@ pub(super) static KEYS: &[Key] = &[
         AfterRestart,
         Maybe(Path),
         client_server_ca,
-        "CA that signs the replicas' quorate.client.tls.cert (PEM), if it is neither quorate.client.tls.ca nor quorate.peer.tls.ca; followers verify the leader with it"
+        "CA that signs the replicas' quorate.client.tls.cert (PEM), if it is neither quorate.client.tls.ca nor quorate.peer.tls.ca; needed only to forward requests to a leader below feature level 7"
     ),
     key!(
         "quorate.access.enabled",

@@ -87,6 +87,7 @@ impl Place {
     fn new(places: Places, seed: u64) -> Result<Self> {
         net::check_tools()?;
         let programs = Programs::new(places.programs)?;
+        net::isolate(&programs.kit)?;
         let lab = Lab::new(programs, seed)?;
         let logs = std::path::absolute(&places.out).context("the folder for logs is no path")?;
         if logs.exists() {

@@ -1,15 +1,15 @@
 //! Hosts on this machine: network namespaces on a bridge, and the links that are cut between them.
 //!
-//! Each lab has its own subnet, so that several can run side by side. It claims the subnet's number with an abstract
-//! socket, which the kernel releases however the process ends. So the next lab finds and removes what a killed one
-//! left.
+//! The bridge is in the harness's [own namespace](isolate), so runs do not affect each other or the machine. Each network
+//! of a run has its own subnet, whose number it claims with an abstract socket.
 
 mod cut;
+mod namespace;
 mod wire;
 
 use std::ffi::OsStr;
 use std::io::Write;
-use std::net::{IpAddr, Ipv4Addr, UdpSocket};
+use std::net::Ipv4Addr;
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::{SocketAddr, UnixListener};
 use std::os::unix::process::CommandExt;
@@ -19,6 +19,7 @@ use std::process::{Command, Stdio};
 use anyhow::{Context, Result, bail};
 
 pub use cut::{CLIENTS, Cut, away, both, ring};
+pub use namespace::isolate;
 pub use wire::Wire;
 
 /// Second octets of the subnets, 10.N.0.0/24.
@@ -41,25 +42,15 @@ impl Network {
     /// # Errors
     /// Every subnet is in use, or a tool fails.
     pub fn up(kit: &Path, hosts: u8) -> Result<Self> {
-        for net in NETS.filter(|net| bridge(*net).exists()) {
-            if let Some(claim) = claim(net)? {
-                // Dropping it removes what a killed lab left.
-                drop(Self::new(kit, net, 0, claim));
-            }
-        }
         let (net, claim) = free_net()?;
-        let network = Self::new(kit, net, hosts, claim);
-        network.script(&["up", &hosts.to_string()])?;
-        Ok(network)
-    }
-
-    fn new(kit: &Path, net: u8, hosts: u8, claim: UnixListener) -> Self {
-        Self {
+        let network = Self {
             kit: kit.to_owned(),
             net,
             hosts,
             _claim: claim,
-        }
+        };
+        network.script(&["up", &hosts.to_string()])?;
+        Ok(network)
     }
 
     /// A host's address.
@@ -206,7 +197,7 @@ fn is_host(name: &str, prefix: &str) -> bool {
         .is_some_and(|host| !host.is_empty() && host.bytes().all(|byte| byte.is_ascii_digit()))
 }
 
-/// Claims a subnet, unless a lab has it.
+/// Claims a subnet, unless another network has it.
 fn claim(net: u8) -> Result<Option<UnixListener>> {
     let name = SocketAddr::from_abstract_name(format!("quorate-jepsen-{net}").as_bytes())
         .context("abstract sockets are missing here")?;
@@ -215,13 +206,8 @@ fn claim(net: u8) -> Result<Option<UnixListener>> {
 
 /// Finds a subnet that nobody uses and claims it.
 fn free_net() -> Result<(u8, UnixListener)> {
-    let count = NETS.end - NETS.start;
-    let first = rand::random_range(0..count);
-    for step in 0..count {
-        let net = NETS.start + (first + step) % count;
-        if let Some(claim) = claim(net)?
-            && !in_use(net)
-        {
+    for net in NETS {
+        if let Some(claim) = claim(net)? {
             return Ok((net, claim));
         }
     }
@@ -230,23 +216,6 @@ fn free_net() -> Result<(u8, UnixListener)> {
         NETS.start,
         NETS.end - 1
     )
-}
-
-/// Whether this machine has an address in that subnet.
-fn in_use(net: u8) -> bool {
-    let own = UdpSocket::bind("0.0.0.0:0").and_then(|socket| {
-        socket.connect((Ipv4Addr::new(10, net, 0, 1), 9))?;
-        socket.local_addr()
-    });
-    match own.map(|own| own.ip()) {
-        Ok(IpAddr::V4(own)) => own.octets()[..2] == [10, net],
-        _ => false,
-    }
-}
-
-/// The path that exists while a subnet's bridge does.
-fn bridge(net: u8) -> PathBuf {
-    Path::new("/sys/class/net").join(format!("{}br", prefix(net)))
 }
 
 /// Checks that the tools are installed.

@@ -23,7 +23,7 @@ use crate::cluster::{Cluster, Disk, Setup};
 use crate::fault::clock;
 use crate::history::History;
 use crate::interrupted;
-use crate::lab::{ProgramArgs, Programs, is_root, scratch};
+use crate::lab::{ProgramArgs, Programs, scratch};
 use crate::nemesis::{Aim, DISK_SETTINGS, Kind, Rig};
 use crate::net::{self, Network};
 use crate::rows::{self, Rows};
@@ -123,12 +123,10 @@ fn logs(out: &Path, seed: u64) -> Result<PathBuf> {
 /// # Errors
 /// It cannot run here, or was interrupted; only its folder is left then.
 pub fn run(args: Args) -> Result<bool> {
-    if !is_root()? {
-        bail!("this makes hosts out of network namespaces, which only root may do; run it as root");
-    }
     net::check_tools()?;
     let programs = Programs::new(args.programs.clone())?;
     programs.check()?;
+    net::isolate(&programs.kit)?;
     let seed = args
         .seed
         .unwrap_or_else(|| u64::from(rand::random::<u32>()));

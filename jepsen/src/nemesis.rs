@@ -57,7 +57,7 @@ kinds! {
     Kill "kill" Replicas,
     /// SIGKILL of all replicas at once.
     KillAll "kill-all" Replicas,
-    /// SIGSTOP of a replica for 2 to 5 s.
+    /// SIGSTOP of a replica and its watchdog for 2 to 5 s, as `docker pause` does.
     Pause "pause" Replicas,
     /// A pause that also stops the monotonic clock, as on a suspended VM.
     Suspend "suspend" Replicas,

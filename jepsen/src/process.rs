@@ -7,7 +7,7 @@ use std::process::{ExitStatus, Output, Stdio};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
-use nix::sys::signal::{Signal, kill};
+use nix::sys::signal::{Signal, kill, killpg};
 use nix::unistd::Pid;
 use tokio::process::{Child, ChildStdin, Command};
 
@@ -121,11 +121,31 @@ impl Process {
         std::fs::read_link(format!("/proc/{}/exe", self.pid()?)).ok()
     }
 
-    /// Whether it is stopped by SIGSTOP.
-    pub fn is_stopped(&self) -> bool {
-        let stat = self.pid().map(|pid| format!("/proc/{pid}/stat"));
-        let stat = stat.and_then(|path| std::fs::read_to_string(path).ok());
-        stat.is_some_and(|stat| is_stopped(&stat))
+    /// Stops it and its children, such as a replica's watchdog, as `docker pause` or a paused VM does.
+    pub fn freeze(&self) {
+        self.signal_group(Signal::SIGSTOP);
+    }
+
+    /// Resumes it and its children.
+    pub fn thaw(&self) {
+        self.signal_group(Signal::SIGCONT);
+    }
+
+    /// Whether it and its children are stopped.
+    pub fn is_frozen(&self) -> bool {
+        let Some(group) = self.pid() else {
+            return false;
+        };
+        let processes = std::fs::read_dir("/proc").into_iter().flatten().flatten();
+        let stats = processes.filter_map(|it| std::fs::read_to_string(it.path().join("stat")).ok());
+        is_frozen(group, stats)
+    }
+
+    fn signal_group(&self, signal: Signal) {
+        if let Some(group) = self.child.id().and_then(|pid| i32::try_from(pid).ok()) {
+            // It may have exited in the meantime.
+            let _ = killpg(Pid::from_raw(group), signal);
+        }
     }
 
     /// Sends a signal; nothing happens when it has ended.
@@ -225,20 +245,31 @@ pub fn must(program: impl AsRef<OsStr>, args: &[&OsStr]) -> Result<()> {
     Ok(())
 }
 
-/// Whether a line of `/proc/PID/stat` shows a stopped process. The name in it may contain any characters.
-fn is_stopped(stat: &str) -> bool {
-    stat.rsplit_once(") ")
-        .is_some_and(|(_, rest)| rest.starts_with('T'))
+/// Whether these lines of `/proc/PID/stat` show a process group whose members are all stopped.
+fn is_frozen(group: u32, stats: impl Iterator<Item = String>) -> bool {
+    let state_in_group = |stat: String| {
+        // The name may contain any characters. The state, the parent and the group follow it.
+        let mut fields = stat.rsplit_once(") ")?.1.split(' ');
+        let state = fields.next()?;
+        (fields.nth(1)?.parse() == Ok(group)).then_some(state == "T")
+    };
+    let stopped: Vec<bool> = stats.filter_map(state_in_group).collect();
+    !stopped.is_empty() && !stopped.contains(&false)
 }
 
 #[cfg(test)]
 mod tests {
-    use super::is_stopped;
-
     #[test]
-    fn only_a_stopped_process_counts_as_stopped() {
-        assert!(is_stopped("12 (quorate) T 1 12"));
-        assert!(!is_stopped("12 (a ) T b) S 1 12"));
-        assert!(!is_stopped(""));
+    fn a_process_is_frozen_only_with_its_children() {
+        let is_frozen =
+            |stats: &[&str]| super::is_frozen(12, stats.iter().map(|it| (*it).to_owned()));
+        assert!(is_frozen(&[
+            "12 (quorate) T 1 12",
+            "13 (exe) T 12 12",
+            "14 (sh) S 1 14"
+        ]));
+        assert!(!is_frozen(&["12 (quorate) T 1 12", "13 (exe) S 12 12"]));
+        assert!(!is_frozen(&["12 (a ) T b) S 1 12"]));
+        assert!(!is_frozen(&[""]));
     }
 }

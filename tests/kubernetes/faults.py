@@ -8,6 +8,8 @@ CALM = 3
 BETWEEN = 3
 # Seconds in which every client must go on after a fault.
 PATIENCE = 60
+# Seconds for which the leader is frozen.
+FROZEN = 8
 
 Fault = namedtuple("Fault", "name make")
 
@@ -22,7 +24,7 @@ def kill(store):
 def freeze(store):
     leader = store.leader()
     leader.freeze()
-    time.sleep(8)
+    time.sleep(FROZEN)
     leader.thaw()
 
 

@@ -12,7 +12,7 @@ import statistics
 import sys
 from contextlib import ExitStack
 
-from faults import FAULTS, measure
+from faults import FAULTS, FROZEN, freeze, measure
 from keyspace import inspect_keys
 from kubeadm import objections
 from kubeadm_local import run_local
@@ -100,7 +100,9 @@ def compare_gaps(gaps, noise):
         ours, theirs = (gaps[name][fault.name] for name in ("quorate", "etcd"))
         told = [f"{statistics.median(each):.2f} s, {max(each):.2f} s" for each in (ours, theirs)]
         print(f"{fault.name:>24}{told[0]:>20}{told[1]:>20}", flush=True)
-        if statistics.median(ours) > statistics.median(theirs) + noise:
+        # Neither store closes the connections of a frozen leader, so the API server may wait until it resumes.
+        allowed = max(statistics.median(theirs), FROZEN if fault.make is freeze else 0)
+        if statistics.median(ours) > allowed + noise:
             yield f"{fault.name}: the gap is longer than with etcd"
     print(f"longest without a fault: {noise:.2f} s", flush=True)
 

@@ -156,8 +156,10 @@ def datacoord_problems(name, result):
     if not (result.deleted and result.flushes and result.compactions):
         yield f"{name}: no delete, no flush or no compaction was acknowledged: this proves nothing"
     for fault, gap in result.inserts.items():
-        if gap > GAP:
-            yield f"{name}: {gap:.1f} s between two inserts ({fault}), and {GAP} s are allowed"
+        # Nothing closes the connections of a frozen leader, so Milvus may wait until it resumes.
+        allowed = GAP + FROZEN if fault in ("frozen", "longest gap") else GAP
+        if gap > allowed:
+            yield f"{name}: {gap:.1f} s between two inserts ({fault}), and {allowed} s are allowed"
 
 
 def run_parts(options, folder):

@@ -1,4 +1,7 @@
 """Processes that do not outlive this one."""
+import contextlib
+import glob
+import os
 import signal
 import subprocess
 
@@ -14,6 +17,7 @@ class Process:
     def __init__(self, command, log, **options):
         self.command, self.log, self.options = command, log, options
         self.running = None
+        self.frozen = []
 
     def start(self):
         # The kernel kills it when this process ends, for whatever reason.
@@ -38,6 +42,8 @@ class Process:
         return self.running is not None and self.running.poll() is not None
 
     def kill(self):
+        # A frozen child would never notice that its parent is gone.
+        self.thaw()
         if self.running:
             self.running.kill()
             self.running.wait()
@@ -49,7 +55,17 @@ class Process:
         self.running = None
 
     def freeze(self):
-        self.running.send_signal(signal.SIGSTOP)
+        """Stops the process and its children, such as a replica's watchdog, as `docker pause` does."""
+        pids = [self.running.pid]
+        for path in glob.glob(f"/proc/{self.running.pid}/task/*/children"):
+            # A thread may exit in the meantime.
+            with contextlib.suppress(FileNotFoundError, ProcessLookupError), open(path) as children:
+                pids += map(int, children.read().split())
+        self.frozen = pids
+        for pid in pids:
+            os.kill(pid, signal.SIGSTOP)
 
     def thaw(self):
-        self.running.send_signal(signal.SIGCONT)
+        while self.frozen:
+            with contextlib.suppress(ProcessLookupError):
+                os.kill(self.frozen.pop(), signal.SIGCONT)

@@ -16,7 +16,7 @@ pub enum Fault {
     KillAll,
     /// SIGTERM; started again at once.
     Terminate,
-    /// SIGSTOP; SIGCONT later.
+    /// SIGSTOP, also of its child processes; SIGCONT later.
     Pause,
     /// Each of its syncs takes 1 s longer.
     SlowSyncs,
@@ -75,8 +75,8 @@ pub struct Case {
 impl Case {
     /// All of them, in the order of the table.
     pub const ALL: [Case; 14] = [
-        leader("kill", "leader killed", Fault::Kill, SOON),
-        leader("pause", "leader paused", Fault::Pause, SLOW),
+        leader("kill", "leader killed", Fault::Kill, AT_ONCE),
+        leader("pause", "leader paused", Fault::Pause, SOON),
         leader("blackhole", "leader reached by nobody", ALONE, SOON),
         leader(
             "isolate",
@@ -128,7 +128,7 @@ impl Case {
 
     /// Whether it is made in as many rounds as were asked for. The others have fewer.
     pub fn is_frequent(&self) -> bool {
-        self.mark.like_etcd || self.name == "pause"
+        self.mark.like_etcd
     }
 }
 
@@ -140,10 +140,11 @@ const SOON: Mark = Mark {
     ..within(2000)
 };
 
-/// A paused leader looks like a slow one, which gets `quorate.raft.slowPeerTimeout` (ADR 21).
-const SLOW: Mark = Mark {
-    median: Some(Duration::from_millis(2200)),
-    ..within(3000)
+/// Closed and refused connections prove that the leader is gone, so the followers wait for no timeout.
+const AT_ONCE: Mark = Mark {
+    median: Some(Duration::from_millis(200)),
+    like_etcd: true,
+    ..within(1000)
 };
 
 const CUT_OFF: Mark = Mark {

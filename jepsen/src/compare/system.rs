@@ -181,7 +181,7 @@ impl System {
                 ended.to_string()
             }
             Fault::Pause => {
-                member.running()?.signal(Signal::SIGSTOP);
+                member.running()?.freeze();
                 String::new()
             }
             Fault::SlowSyncs => {
@@ -203,7 +203,7 @@ impl System {
     pub fn proof(&mut self, fault: Fault, victim: usize) -> Result<Option<String>> {
         let member = &mut self.members[victim];
         Ok(match fault {
-            Fault::Pause => member.running()?.is_stopped().then(|| "stopped".to_owned()),
+            Fault::Pause => member.running()?.is_frozen().then(|| "stopped".to_owned()),
             Fault::SlowSyncs => {
                 let slowed = member.disk()?.counters()?.slowed - member.slowed;
                 (slowed > 0).then(|| format!("{slowed} syncs slowed"))
@@ -227,7 +227,7 @@ impl System {
             Fault::KillAll => self.members.iter_mut().try_for_each(Member::start),
             Fault::Terminate => Ok(()),
             Fault::Pause => {
-                member.running()?.signal(Signal::SIGCONT);
+                member.running()?.thaw();
                 Ok(())
             }
             Fault::SlowSyncs => member.disk()?.control("heal"),

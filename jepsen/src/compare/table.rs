@@ -271,8 +271,11 @@ mod tests {
     #[test]
     fn marks_are_of_the_median_of_the_longest_and_of_etcd() {
         let etcd = || side(&[1200, 1300, 1600], (1, 2));
-        assert_eq!(missed("kill", side(&[900, 950, 1500], (1, 2)), etcd()), "");
-        let slow = missed("kill", side(&[900, 1100, 2100], (1, 2)), etcd());
+        assert_eq!(
+            missed("blackhole", side(&[900, 950, 1500], (1, 2)), etcd()),
+            ""
+        );
+        let slow = missed("blackhole", side(&[900, 1100, 2100], (1, 2)), etcd());
         assert_eq!(
             slow,
             "median 1.10 s, at most 1.00 s; longest 2.10 s, at most 2.00 s; \

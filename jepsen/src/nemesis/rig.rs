@@ -8,7 +8,6 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
-use nix::sys::signal::Signal;
 use tokio::net::TcpStream;
 
 use super::guest::Guest;
@@ -192,13 +191,13 @@ impl Rig {
             for (fault, begun) in faults.iter().zip(&mut *ongoing) {
                 match fault.act {
                     Act::Stutter(replica) => {
-                        self.signal(replica, Signal::SIGSTOP);
+                        self.freeze(replica);
                         tokio::time::sleep(STUTTER).await;
-                        if self.is_stopped(replica) {
+                        if self.is_frozen(replica) {
                             begun.before += 1;
                             begun.told = Ok(format!("stopped {} times", begun.before));
                         }
-                        self.signal(replica, Signal::SIGCONT);
+                        self.thaw(replica);
                         rest = STUTTER;
                     }
                     Act::Drift(replica, permille) => {
@@ -223,7 +222,7 @@ impl Rig {
     /// The proof at the end of its time that a fault is in force.
     async fn look(&mut self, act: &Act, before: u64) -> Result<Option<Told>> {
         Ok(match act {
-            Act::Pause(replica) if self.is_stopped(*replica) => {
+            Act::Pause(replica) if self.is_frozen(*replica) => {
                 Some(Ok(format!("pid {} stopped", listed(&[self.pid(*replica)]))))
             }
             Act::Clock(replica) => {
@@ -276,7 +275,7 @@ impl Rig {
                 }
             }
             Act::Pause(replica) | Act::Stutter(replica) => {
-                self.signal(*replica, Signal::SIGCONT);
+                self.thaw(*replica);
             }
             Act::Suspend(replica) => return self.resume(*replica).await,
             Act::Clock(replica) | Act::Drift(replica, _) => {
@@ -325,9 +324,15 @@ impl Rig {
         Ok(())
     }
 
-    fn signal(&self, replica: usize, signal: Signal) {
+    fn freeze(&self, replica: usize) {
         if let Some(process) = self.cluster.member(replica).process() {
-            process.signal(signal);
+            process.freeze();
+        }
+    }
+
+    fn thaw(&self, replica: usize) {
+        if let Some(process) = self.cluster.member(replica).process() {
+            process.thaw();
         }
     }
 
@@ -335,9 +340,9 @@ impl Rig {
         self.cluster.member(replica).process()?.pid()
     }
 
-    fn is_stopped(&self, replica: usize) -> bool {
+    fn is_frozen(&self, replica: usize) -> bool {
         let process = self.cluster.member(replica).process();
-        process.is_some_and(Process::is_stopped)
+        process.is_some_and(Process::is_frozen)
     }
 }
 

@@ -5,7 +5,6 @@ use std::fs;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use nix::sys::signal::Signal;
 
 use super::{Ongoing, Rig, Told};
 use crate::cluster::Member;
@@ -99,11 +98,11 @@ impl Rig {
             return Ok(None);
         };
         let before = still.stood()?;
-        let stopped = self.is_stopped(replica);
+        let stopped = self.is_frozen(replica);
         if stopped {
             still.resume()?;
         }
-        self.signal(replica, Signal::SIGCONT);
+        self.thaw(replica);
         // The process itself finds out for how long, when it next reads its clock.
         let found = until_within(LOOKS_AT_CLOCK, "its clock goes on", async || {
             let stood = still.stood()?.saturating_sub(before);

@@ -3,7 +3,6 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
-use nix::sys::signal::Signal;
 use quorate_rpc::Retry;
 use quorate_rpc::proto::quorate::collection::ListCollectionsRequest;
 use quorate_rpc::proto::quorate::collection::collections_client::CollectionsClient;
@@ -75,14 +74,14 @@ impl Rig {
                 Ongoing::unproved("it did not join")
             }
             Act::Pause(replica) => {
-                self.signal(*replica, Signal::SIGSTOP);
+                self.freeze(*replica);
                 Ongoing::unproved("it was never seen stopped")
             }
             Act::Suspend(replica) => {
                 if self.cluster.member(*replica).clock().is_none() {
                     bail!("its monotonic clock cannot stand still");
                 }
-                self.signal(*replica, Signal::SIGSTOP);
+                self.freeze(*replica);
                 Ongoing::unproved("its monotonic clock never stood still")
             }
             Act::Stutter(_) => Ongoing::unproved("it was never seen stopped"),

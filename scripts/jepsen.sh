@@ -11,6 +11,7 @@ need_fault_kit jepsen
     fail "there is no /dev/net/tun here; slow links go over a switch that needs it"
 need iproute2 command -v ip
 need nftables command -v nft
+need iputils-ping command -v ping
 need libfaketime ls /usr/lib/*/faketime/libfaketimeMT.so.1
 install_missing jepsen
 [ "$1" != --setup ] || exit 0

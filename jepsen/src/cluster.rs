@@ -37,7 +37,8 @@ pub struct Setup {
     pub disk: Disk,
     /// Settings of every replica, by key.
     pub settings: Vec<(String, String)>,
-    /// Hosts for the replicas, in order. Without it, all use one loopback address.
+    /// Hosts for the replicas, in order; they know each other by name, and need a [`Resolver`](crate::net::Resolver).
+    /// Without hosts, all use one loopback address.
     pub hosts: Option<Arc<Network>>,
     /// The library that moves the replicas' wall clocks; none leaves their clocks alone.
     pub clocks: Option<PathBuf>,

@@ -71,6 +71,7 @@ impl Programs {
             &self.fsfault(),
             &self.standstill(),
             &self.vswitch(),
+            &self.latency(),
         ] {
             if !path.exists() {
                 bail!(
@@ -90,6 +91,11 @@ impl Programs {
     /// The switch that delays, doubles and reorders packets.
     pub fn vswitch(&self) -> PathBuf {
         self.built.join("vswitch")
+    }
+
+    /// The program that delays the packets between some hosts.
+    pub fn latency(&self) -> PathBuf {
+        self.built.join("latency")
     }
 
     /// The S3 server that fails on demand, which is built with `quorate`.
@@ -176,6 +182,12 @@ pub fn scratch() -> Result<tempfile::TempDir> {
         .prefix(&format!("{PREFIX}.{}.", std::process::id()))
         .tempdir_in(&root)
         .with_context(|| format!("cannot make a folder in {}", root.display()))
+}
+
+/// The variable that selects a planted bug, if it is set. Only a build with planted bugs reads it.
+pub fn planted_bug() -> Option<(String, String)> {
+    const BUG: &str = "QUORATE_BUG";
+    Some((BUG.to_owned(), std::env::var(BUG).ok()?))
 }
 
 /// Whether this process runs as root.

@@ -1,6 +1,7 @@
 //! The faults of hosts, networks, disks, clocks and processes.
 
 mod disk;
+mod foreign;
 mod guest;
 mod nodes;
 mod plan;
@@ -8,7 +9,7 @@ mod rig;
 
 pub use disk::SETTINGS as DISK_SETTINGS;
 pub use plan::{Aim, Fault, View, plan};
-pub use rig::Rig;
+pub use rig::{Rig, Violation};
 
 /// What a fault breaks. Faults of different areas can be combined.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -109,6 +110,16 @@ kinds! {
     Jumble "jumble" Network,
     /// A replica's link carries 2 Mbit/s, and queues up to a second.
     Narrow "narrow" Network,
+    /// All replicas are 30 to 200 ms apart (round trip), with 10 % jitter.
+    Latency "latency" Network,
+    /// Connections between the leader and one follower are reset repeatedly, then refused.
+    LinkReset "link-reset" Network,
+    /// The leader is killed, and another cluster serves at its addresses at once.
+    Takeover "takeover" Network,
+    /// A replica returns with a new IP address under its DNS name, and a new client address.
+    NewAddress "new-address" Network,
+    /// The resolver stops responding, and the leader is killed.
+    DnsOutage "dns-outage" Network,
     /// SIGKILL and restart of a data node.
     DataNode "data-node" Rows,
     /// SIGKILL of a data node during a flush.
@@ -127,7 +138,18 @@ impl Kind {
     /// Whether both can surely be in force at once. Some kinds need a leader that answers, others take the leader away.
     pub fn suits(self, other: Kind) -> bool {
         let spoils = |one: Kind, other: Kind| one.takes_leader() && other.needs_leader();
-        !spoils(self, other) && !spoils(other, self)
+        let excludes = |one: Kind| one.has_requirements() && one != Kind::Latency;
+        self == other
+            || !(spoils(self, other) || spoils(other, self) || excludes(self) || excludes(other))
+    }
+
+    /// Whether the cluster must meet requirements while it is in force. Another fault could break them, so these kinds
+    /// run alone. `Latency` is also combined with others, and then requires nothing.
+    pub fn has_requirements(self) -> bool {
+        matches!(
+            self,
+            Kind::Latency | Kind::LinkReset | Kind::Takeover | Kind::NewAddress | Kind::DnsOutage
+        )
     }
 
     fn needs_leader(self) -> bool {
@@ -161,6 +183,10 @@ impl Kind {
                 | Kind::Mute
                 | Kind::Deaf
                 | Kind::Ring
+                | Kind::Latency
+                | Kind::Takeover
+                | Kind::NewAddress
+                | Kind::DnsOutage
         )
     }
 }

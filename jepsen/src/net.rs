@@ -3,8 +3,12 @@
 //! The bridge is in the harness's [own namespace](isolate), so runs do not affect each other or the machine. Each network
 //! of a run has its own subnet, whose number it claims with an abstract socket.
 
+mod address;
+mod connections;
 mod cut;
+mod latency;
 mod namespace;
+mod resolver;
 mod wire;
 
 use std::ffi::OsStr;
@@ -18,8 +22,11 @@ use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, bail};
 
+pub use connections::Rule;
 pub use cut::{CLIENTS, Cut, away, both, ring};
+pub use latency::JITTER_PERCENT;
 pub use namespace::isolate;
+pub use resolver::{Resolver, host_name};
 pub use wire::Wire;
 
 /// Second octets of the subnets, 10.N.0.0/24.
@@ -106,7 +113,7 @@ impl Network {
                 .tool(host, &["nft", "list", "ruleset"])
                 .output()
                 .context("cannot run nft")?;
-            dropped += cut::dropped(&String::from_utf8_lossy(&output.stdout));
+            dropped += cut::counted(&String::from_utf8_lossy(&output.stdout));
         }
         Ok(dropped)
     }
@@ -223,7 +230,11 @@ fn free_net() -> Result<(u8, UnixListener)> {
 /// # Errors
 /// A tool is missing.
 pub fn check_tools() -> Result<()> {
-    for (tool, package) in [("ip", "iproute2"), ("nft", "nftables")] {
+    for (tool, package) in [
+        ("ip", "iproute2"),
+        ("nft", "nftables"),
+        ("ping", "iputils-ping"),
+    ] {
         let there = Command::new(tool)
             .arg("-V")
             .stdin(Stdio::null())

@@ -23,9 +23,9 @@ use crate::cluster::{Cluster, Disk, Setup};
 use crate::fault::clock;
 use crate::history::History;
 use crate::interrupted;
-use crate::lab::{ProgramArgs, Programs, scratch};
+use crate::lab::{ProgramArgs, Programs, planted_bug, scratch};
 use crate::nemesis::{Aim, DISK_SETTINGS, Kind, Rig};
-use crate::net::{self, Network};
+use crate::net::{self, Network, Resolver};
 use crate::rows::{self, Rows};
 use crate::stall::Stall;
 use crate::store::ObjectStore;
@@ -175,6 +175,8 @@ async fn all(
     let mut kinds: Vec<Kind> = named.collect();
     if kinds.is_empty() {
         kinds = Kind::ALL.to_vec();
+        // An earlier release need not meet the requirements, and its data nodes are never upgraded.
+        kinds.retain(|kind| args.other.is_none() || !kind.has_requirements());
         kinds.shuffle(&mut rng);
     }
     let mut stage = set_up(args, programs, seed, (folder, logs)).await?;
@@ -219,9 +221,10 @@ async fn set_up(
     (folder, logs): (&Path, &Path),
 ) -> Result<Stage> {
     let history = Arc::new(History::create(&logs.join("history.jsonl"))?);
-    // One more host than there are processes, for the replica that joins at times.
+    // One more host than there are processes, for the replica that joins at times, or another cluster.
     let hosts = args.replicas + u8::try_from(NODES).context("a few data nodes")? + 1;
     let network = Arc::new(Network::up(&programs.kit, hosts)?);
+    let resolver = Resolver::start(&network).await?;
     let outside = network.address(net::CLIENTS);
     let objects = folder.join("objects");
     let store = ObjectStore::start(&programs.object_store(), &objects, outside, seed).await?;
@@ -238,6 +241,7 @@ async fn set_up(
     setup.hosts = Some(network.clone());
     setup.clocks = Some(clock::library().context("libfaketime is missing; install it")?);
     setup.variables = store.variables().to_vec();
+    setup.variables.extend(planted_bug());
     setup.logs = Some(logs.to_owned());
     let mut first = programs.clone();
     if let Some(other) = &args.other {
@@ -248,7 +252,14 @@ async fn set_up(
     let addresses = cluster.addresses();
     let etcd = cluster.etcd_addresses();
     let rows = Rows::start(programs, &addresses, &store, seed, logs)?;
-    let mut rig = Rig::new(cluster, network, store, NODES, &first, (folder, logs))?;
+    let mut rig = Rig::new(
+        cluster,
+        (network, resolver),
+        store,
+        NODES,
+        &first,
+        (folder, logs),
+    )?;
     rig.upgrade_to(&programs.quorate)?;
     let watch = Watch::start(&addresses, &history)?;
     let clients: Result<Vec<Client>> = (0..CLIENTS).map(|_| client(&addresses)).collect();

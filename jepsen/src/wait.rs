@@ -7,7 +7,7 @@ use anyhow::{Result, bail};
 /// The default limit.
 pub const PATIENCE: Duration = Duration::from_secs(60);
 /// Time between two checks.
-const POLL: Duration = Duration::from_millis(20);
+pub const POLL: Duration = Duration::from_millis(20);
 
 /// Waits until `look` returns a result.
 ///

@@ -82,6 +82,7 @@ async fn look(
     history: Arc<History>,
 ) {
     let mut last_term = 0;
+    let mut cluster_id = None;
     loop {
         let status = async {
             let replica = client.channel_to(&address).await.ok()?;
@@ -89,6 +90,10 @@ async fn look(
             answer.ok().map(tonic::Response::into_inner)
         };
         let answer = tokio::time::timeout(TIMEOUT, status).await.ok().flatten();
+        // Another cluster may take over the address. The first response comes before any fault.
+        let answer = answer.filter(|status| {
+            *cluster_id.get_or_insert_with(|| status.cluster_id.clone()) == status.cluster_id
+        });
         let claim = answer.filter(|status| status.leading);
         if let Some(status) = &claim
             && status.term != last_term

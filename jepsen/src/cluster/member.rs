@@ -12,6 +12,7 @@ use crate::fault::clock::Clock;
 use crate::fault::{Standstill, Syscalls};
 use crate::lab::Programs;
 use crate::mount::{LossyDisk, SmallDisk, store_of};
+use crate::net::host_name;
 use crate::process::Process;
 
 /// The disk that holds a replica's folder.
@@ -47,10 +48,14 @@ pub struct Member {
     /// Command prefix that runs a program on the replica's host; empty if it has none.
     host: Vec<String>,
     binary: PathBuf,
-    args: Vec<String>,
+    settings: Vec<(String, String)>,
     variables: Vec<(String, String)>,
     data: PathBuf,
     log: PathBuf,
+    /// The first of its consecutive ports.
+    port: u16,
+    /// The peer address that it advertises.
+    peer_name: String,
     client: String,
     peer: String,
     health: String,
@@ -101,10 +106,14 @@ impl Member {
                 (Vec::new(), syscalls.variables(), loopback, port)
             }
         };
-        let at = |offset: u16| format!("{address}:{}", port + offset);
         variables.extend(setup.variables.iter().cloned());
-        // Earlier releases ignore a variable that they do not know.
-        variables.push(("QUORATE_LISTEN_ETCD".to_owned(), at(3)));
+        let at = |offset: u16| format!("{address}:{}", port + offset);
+        let mut settings = setup.settings.clone();
+        let mut peer_name = at(1);
+        if setup.hosts.is_some() {
+            peer_name = format!("{}:{}", host_name(number + 1), port + 1);
+            settings.push(("quorate.advertise.peer".to_owned(), peer_name.clone()));
+        }
         Ok(Self {
             process: None,
             ended: None,
@@ -115,7 +124,9 @@ impl Member {
             health: at(2),
             host,
             binary: programs.quorate.clone(),
-            args: server_args(&data, [at(0), at(1), at(2)], &setup.settings),
+            settings,
+            port,
+            peer_name,
             data,
             log: setup
                 .logs
@@ -150,7 +161,7 @@ impl Member {
 
     /// `PEER=CLIENT`, as the commands about members take it.
     pub fn addresses(&self) -> String {
-        format!("{}={}", self.peer, self.client)
+        format!("{}={}", self.peer_name, self.client)
     }
 
     /// Its data folder.
@@ -190,13 +201,23 @@ impl Member {
         binary.clone_into(&mut self.binary);
     }
 
+    /// Listens on this IP address from its next start on, and advertises it to clients.
+    pub fn listen_on(&mut self, address: Ipv4Addr) {
+        [self.client, self.peer, self.health, self.etcd] =
+            [0, 1, 2, 3].map(|offset| format!("{address}:{}", self.port + offset));
+    }
+
     pub(super) fn start(&mut self) -> Result<()> {
+        let listen = [&self.client, &self.peer, &self.health].map(String::clone);
+        let mut variables = self.variables.clone();
+        // Earlier releases ignore a variable that they do not know.
+        variables.push(("QUORATE_LISTEN_ETCD".to_owned(), self.etcd.clone()));
         self.ended = None;
         self.process = Some(Process::start_on(
             &self.host,
             &self.binary,
-            &self.args,
-            &self.variables,
+            &server_args(&self.data, listen, &self.settings),
+            &variables,
             &self.log,
         )?);
         Ok(())

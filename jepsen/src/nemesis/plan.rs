@@ -1,5 +1,8 @@
 //! Plans a fault: from its kind and the state of the cluster follows what exactly is done. Nothing is done here.
 
+use std::ops::RangeInclusive;
+use std::time::Duration;
+
 use rand::RngExt;
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
@@ -17,6 +20,8 @@ const DELAY: &str = "delay=30 jitter=15";
 const JUMBLE: &str = "delay=4 jitter=4 dup=20 reorder=20";
 /// Rule of the switch for the rate in kbit/s: less than a busy leader sends.
 const NARROW: &str = "rate=2000";
+/// Round trips between replicas, in milliseconds: from neighboring regions to other continents.
+const ROUND_TRIP_MS: RangeInclusive<u64> = 30..=200;
 /// Commands to the S3 server.
 const STORE_SLOW: &str = "faults delay-ms=400";
 const STORE_ERRORS: &str = "faults errors-permille=300";
@@ -80,6 +85,16 @@ pub enum Act {
     Cut(Vec<Cut>),
     /// The packets of a host pass a switch with this rule.
     Wire(u8, &'static str),
+    /// All replicas are this round trip apart.
+    Latency(Duration),
+    /// The connections between the leader and this follower are reset and refused.
+    LinkReset(usize),
+    /// Another cluster takes over the leader's address.
+    Takeover,
+    /// A replica returns with another IP address.
+    NewAddress(usize),
+    /// The resolver stops responding, and this leader is killed.
+    DnsOutage(usize),
     /// SIGKILL of a data node.
     KillNode(usize),
     /// SIGKILL of a data node during this work.
@@ -107,14 +122,15 @@ impl Fault {
     pub fn rank(&self) -> u8 {
         match self.act {
             Act::Lag(_) => 0,
-            Act::Cut(_) | Act::Wire(..) => 1,
+            Act::Cut(_) | Act::Wire(..) | Act::Latency(_) => 1,
             Act::KillNodeAt(_) => 3,
             _ => 2,
         }
     }
 }
 
-fn host(index: usize) -> u8 {
+/// The host of a replica.
+pub(super) fn host(index: usize) -> u8 {
     u8::try_from(index + 1).unwrap_or(u8::MAX)
 }
 
@@ -165,6 +181,21 @@ pub fn plan(kind: Kind, aim: Aim, view: View, rng: &mut StdRng) -> Fault {
         Kind::Delay => Act::Wire(own, DELAY),
         Kind::Jumble => Act::Wire(own, JUMBLE),
         Kind::Narrow => Act::Wire(own, NARROW),
+        // Each fault first runs at its worst.
+        Kind::Latency => Act::Latency(Duration::from_millis(match aim {
+            Aim::Leader => *ROUND_TRIP_MS.end(),
+            Aim::Any => rng.random_range(ROUND_TRIP_MS),
+        })),
+        Kind::LinkReset => {
+            target = (view.leader + rng.random_range(1..view.replicas)) % view.replicas;
+            Act::LinkReset(target)
+        }
+        Kind::Takeover => Act::Takeover,
+        Kind::NewAddress => Act::NewAddress(target),
+        Kind::DnsOutage => {
+            target = view.leader;
+            Act::DnsOutage(target)
+        }
         Kind::MidFlush => Act::KillNodeAt(Work::Flush),
         Kind::MidCompaction => Act::KillNodeAt(Work::Compaction),
         Kind::StoreSlow => Act::Store(STORE_SLOW),
@@ -200,6 +231,8 @@ pub fn plan(kind: Kind, aim: Aim, view: View, rng: &mut StdRng) -> Fault {
     let whom = match (&act, kind) {
         (Act::KillNode(node), _) => format!("data node {}", node + 1),
         (Act::StallDisks(replicas), _) => format!("{} replicas", replicas.len()),
+        (Act::Latency(round_trip), _) => format!("all replicas, {round_trip:?}"),
+        (Act::Takeover, _) => "the leader".to_owned(),
         (_, Kind::KillAll | Kind::Blackout | Kind::Rolling) => "all replicas".to_owned(),
         (_, Kind::MidFlush | Kind::MidCompaction) => "a busy data node".to_owned(),
         (_, Kind::StoreSlow | Kind::StoreErrors | Kind::StoreGone) => "object store".to_owned(),

@@ -2,6 +2,12 @@
 
 mod away;
 mod begin;
+mod dns_outage;
+mod latency;
+mod link_reset;
+mod new_address;
+mod require;
+mod takeover;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -12,14 +18,17 @@ use tokio::net::TcpStream;
 
 use super::guest::Guest;
 use super::nodes::Nodes;
-use super::plan::Act;
+use super::plan::{Act, host};
 use super::{Fault, disk};
 use crate::cluster::Cluster;
 use crate::fault::clock;
 use crate::lab::Programs;
-use crate::net::{Cut, Network, Wire};
+use crate::net::{Cut, Network, Resolver, Wire};
 use crate::process::Process;
 use crate::store::ObjectStore;
+use link_reset::BrokenLink;
+pub use require::Violation;
+use takeover::Takeover;
 
 /// A stop that is shorter than the shortest election timeout, 200 ms.
 const STUTTER: Duration = Duration::from_millis(100);
@@ -70,6 +79,12 @@ pub struct Rig {
     nodes: Nodes,
     guest: Option<Guest>,
     wire: Option<Wire>,
+    takeover: Option<Takeover>,
+    broken_link: Option<BrokenLink>,
+    /// A DNS lookup that waits for the resolver.
+    lookup: Option<Process>,
+    violations: Vec<Violation>,
+    resolver: Resolver,
     store: ObjectStore,
     network: Arc<Network>,
     programs: Programs,
@@ -88,7 +103,7 @@ impl Rig {
     /// A data node cannot be started.
     pub fn new(
         cluster: Cluster,
-        network: Arc<Network>,
+        (network, resolver): (Arc<Network>, Resolver),
         store: ObjectStore,
         nodes: usize,
         programs: &Programs,
@@ -111,6 +126,11 @@ impl Rig {
             nodes: started,
             guest: None,
             wire: None,
+            takeover: None,
+            broken_link: None,
+            lookup: None,
+            violations: Vec::new(),
+            resolver,
             store,
             network,
             programs: programs.clone(),
@@ -149,7 +169,7 @@ impl Rig {
         let mut ongoing = Vec::new();
         let mut done = Ok(());
         for fault in faults {
-            match self.begin(&fault.act).await {
+            match self.begin(&fault.act, faults.len() == 1).await {
                 Ok(begun) => ongoing.push(begun),
                 Err(error) => {
                     done = Err(error.context(format!("cannot do {}", fault.kind.name())));
@@ -299,6 +319,12 @@ impl Rig {
             }
             Act::Cut(_) => self.network.cut(NOTHING)?,
             Act::Wire(..) => return self.mend().await,
+            // Its proof is the measured round trip.
+            Act::Latency(_) => drop(self.mend().await?),
+            Act::LinkReset(follower) => return self.restore_link(*follower).await,
+            Act::Takeover => return self.end_takeover().await,
+            Act::NewAddress(replica) => self.move_back(*replica).await?,
+            Act::DnsOutage(leader) => return self.end_dns_outage(*leader),
             Act::Restart(_)
             | Act::Rolling
             | Act::Lag(_)
@@ -322,6 +348,11 @@ impl Rig {
             }
         }
         Ok(())
+    }
+
+    /// The host that has neither a replica nor a data node.
+    fn spare_host(&self) -> u8 {
+        host(self.cluster.len() + self.nodes.len())
     }
 
     fn freeze(&self, replica: usize) {

@@ -76,8 +76,8 @@ pub(super) fn rules(cuts: &[Cut], host: u8, address: impl Fn(u8) -> Ipv4Addr) ->
     )
 }
 
-/// Dropped packets, according to the output of `nft list`.
-pub(super) fn dropped(listed: &str) -> u64 {
+/// The sum of the packet counters in the output of `nft list`.
+pub(super) fn counted(listed: &str) -> u64 {
     let words: Vec<&str> = listed.split_whitespace().collect();
     words
         .windows(3)
@@ -127,7 +127,7 @@ mod tests {
     fn counters_of_all_rules_are_summed() {
         let listed = "ip saddr 10.1.0.1 counter packets 12 bytes 800 drop\n\
                       ip saddr 10.1.0.2 numgen random mod 100 < 9 counter packets 3 bytes 1 drop";
-        assert_eq!(dropped(listed), 15);
-        assert_eq!(dropped("table inet quorate {}"), 0);
+        assert_eq!(counted(listed), 15);
+        assert_eq!(counted("table inet quorate {}"), 0);
     }
 }

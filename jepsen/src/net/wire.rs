@@ -14,7 +14,7 @@ use crate::wait::until_within;
 /// How long the switch may take to start.
 const START_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The link of one host while it is bad.
+/// A program that carries the packets of some hosts while their links are bad.
 #[derive(Debug)]
 pub struct Wire {
     process: Process,
@@ -29,8 +29,6 @@ impl Network {
     pub async fn spoil(&self, vswitch: &Path, host: u8, how: &str, folder: &Path) -> Result<Wire> {
         let rules = folder.join("wire.rules");
         fs::write(&rules, format!("* * {how}\n")).context("cannot write the switch's rules")?;
-        let log = folder.join("wire.log");
-        fs::write(&log, "").context("cannot write the switch's log")?;
         let args = [
             "wire".to_owned(),
             prefix(self.net),
@@ -38,21 +36,27 @@ impl Network {
             host.to_string(),
             rules.display().to_string(),
         ];
-        let mut process = Process::start(vswitch, &args, &[], &log)?;
-        until_within(START_TIMEOUT, "the switch is there", async || {
-            let said = fs::read_to_string(&log).unwrap_or_default();
-            if let Some(status) = process.ended() {
-                bail!("vswitch ended ({status}): {}", said.trim());
-            }
-            Ok(said.contains("ready").then_some(()))
-        })
-        .await?;
-        Ok(Wire { process })
+        Wire::start(vswitch, &args, &folder.join("wire.log")).await
     }
 }
 
 impl Wire {
-    /// Restores the host's link. Returns the switch's counters of packets.
+    /// Starts the program, and waits until it carries packets.
+    pub(super) async fn start(program: &Path, args: &[String], log: &Path) -> Result<Self> {
+        fs::write(log, "").with_context(|| format!("cannot write {}", log.display()))?;
+        let mut process = Process::start(program, args, &[], log)?;
+        until_within(START_TIMEOUT, "the switch is there", async || {
+            let said = fs::read_to_string(log).unwrap_or_default();
+            if let Some(status) = process.ended() {
+                bail!("{} exited ({status}): {}", program.display(), said.trim());
+            }
+            Ok(said.contains("ready").then_some(()))
+        })
+        .await?;
+        Ok(Self { process })
+    }
+
+    /// Restores the links. Returns the switch's counters of packets.
     ///
     /// # Errors
     /// The switch failed.
@@ -60,7 +64,7 @@ impl Wire {
         let status = self.process.terminate().await?;
         let said = fs::read_to_string(self.process.log()).unwrap_or_default();
         if !status.success() {
-            bail!("vswitch ended ({status}): {}", said.trim());
+            bail!("the switch exited ({status}): {}", said.trim());
         }
         Ok(counts(said.lines().last().unwrap_or_default()))
     }

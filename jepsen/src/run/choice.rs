@@ -33,7 +33,7 @@ pub(super) fn random(kinds: &[Kind], rng: &mut StdRng) -> Vec<Kind> {
 }
 
 /// Every kind once, in few rounds. Each round has at most one kind of each area, and only kinds that can be in force
-/// together.
+/// together. A kind with requirements has its own round.
 pub(super) fn together(kinds: &[Kind]) -> Vec<Vec<Kind>> {
     let mut rounds: Vec<Vec<Kind>> = Vec::new();
     let mut left = kinds.to_vec();
@@ -46,7 +46,7 @@ pub(super) fn together(kinds: &[Kind]) -> Vec<Vec<Kind>> {
     for kind in left {
         let room = rounds.iter_mut().find(|round| {
             let fits = |other: &Kind| other.area() != kind.area() && kind.suits(*other);
-            round.iter().all(fits)
+            !kind.has_requirements() && !round[0].has_requirements() && round.iter().all(fits)
         });
         match room {
             Some(round) => round.push(kind),
@@ -86,7 +86,12 @@ mod tests {
         all.sort_unstable();
         assert_eq!(all, Kind::ALL);
         let of_replicas = Kind::ALL.iter().filter(|k| k.area() == Area::Replicas);
-        assert!(rounds.len() <= of_replicas.count() + 1, "{rounds:?}");
+        let alone = Kind::ALL.into_iter().filter(|kind| kind.has_requirements());
+        assert!(alone.clone().all(|kind| rounds.contains(&vec![kind])));
+        assert!(
+            rounds.len() <= of_replicas.count() + alone.count() + 1,
+            "{rounds:?}"
+        );
         for round in &rounds {
             assert!(
                 round

@@ -18,7 +18,7 @@ use serde_json::Value;
 use tokio::task::JoinSet;
 
 use crate::cluster::{Cluster, Disk, Setup, own_address};
-use crate::lab::Programs;
+use crate::lab::{Programs, planted_bug};
 use crate::process::{self, Process};
 use crate::rows::{self, Rows};
 use crate::store::ObjectStore;
@@ -26,8 +26,6 @@ use crate::wait::{PATIENCE, until, until_within};
 
 /// Its name on the command line and in reports.
 pub const NAME: &str = "lost-disks";
-/// The variable that names a planted bug.
-const BUG: &str = "QUORATE_BUG";
 /// Writes that were acknowledged this long before the loss must be restored.
 const PROMISE: Duration = Duration::from_secs(5);
 /// Fewest such writes, and fewest killed leaders, with which the fault proves something.
@@ -77,9 +75,7 @@ pub async fn run(
         setup = setup.set(key, value);
     }
     setup.variables = store.variables().to_vec();
-    // Only a build with planted bugs reads it.
-    let bug = std::env::var(BUG).map(|name| (BUG.to_owned(), name));
-    setup.variables.extend(bug);
+    setup.variables.extend(planted_bug());
     setup.logs = Some(logs.clone());
     let cluster = Cluster::start(programs, &folder, setup).await?;
     let mut variables = store.variables().to_vec();

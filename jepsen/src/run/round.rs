@@ -10,7 +10,7 @@ use rand::rngs::StdRng;
 
 use crate::cluster::Leader;
 use crate::history::History;
-use crate::nemesis::{Aim, Fault, Kind, Rig, View, plan};
+use crate::nemesis::{Aim, Fault, Kind, Rig, View, Violation, plan};
 use crate::rows::Rows;
 use crate::stall::Stall;
 use crate::wait::PATIENCE;
@@ -106,6 +106,7 @@ impl Stage {
         let from = self.history.now();
         let mut healed = from;
         let history = self.history.clone();
+        self.stalled();
         let told = self.rig.endure(&faults, hold, || healed = history.now());
         let mut trouble = Vec::new();
         let told = told.await.unwrap_or_else(|error| {
@@ -115,17 +116,22 @@ impl Stage {
         self.history.nemesis("undone");
 
         let mut void = None;
-        self.stall.take();
-        self.stall.take_sync();
+        let stalled = self.stalled();
+        for violation in self.rig.take_violations() {
+            match (violation, &stalled) {
+                (Violation::Availability(what), Some(stalled)) => {
+                    void = Some(format!("{stalled}; {what}"))
+                }
+                (Violation::Availability(what) | Violation::Safety(what), _) => {
+                    trouble.push(format!("{names}: {what}"))
+                }
+            }
+        }
         if let Err(error) = self.load.everywhere(&self.addresses, CALM_TIMEOUT).await {
-            let (stalled, sync) = (self.stall.take(), self.stall.take_sync());
             let what = format!("not calm after {names}: {error:#}");
-            if stalled > STALL_MAX || sync > SYNC_MAX {
-                void = Some(format!(
-                    "the machine itself stood still for {stalled:.1?}, its disk for {sync:.1?}; {what}"
-                ));
-            } else {
-                trouble.push(what);
+            match self.stalled() {
+                Some(stalled) => void = Some(format!("{stalled}; {what}")),
+                None => trouble.push(what),
             }
         }
         let calm = self.history.now();
@@ -171,6 +177,14 @@ impl Stage {
             proof: proofs.join("; "),
             void,
             trouble,
+        })
+    }
+
+    /// Describes how the machine stalled since the last call, if that could explain an outage.
+    fn stalled(&self) -> Option<String> {
+        let (stalled, sync) = (self.stall.take(), self.stall.take_sync());
+        (stalled > STALL_MAX || sync > SYNC_MAX).then(|| {
+            format!("the machine itself stood still for {stalled:.1?}, its disk for {sync:.1?}")
         })
     }
 

@@ -26,7 +26,7 @@ const WORK_TIMEOUT: Duration = Duration::from_secs(15);
 const ORDER_PERIOD: Duration = Duration::from_secs(3);
 
 impl Rig {
-    pub(super) async fn begin(&mut self, act: &Act) -> Result<Ongoing> {
+    pub(super) async fn begin(&mut self, act: &Act, is_alone: bool) -> Result<Ongoing> {
         Ok(match act {
             Act::Kill(replicas) => self.kill(replicas).await?,
             Act::LosePower(replicas, seed) => {
@@ -65,7 +65,7 @@ impl Rig {
                 Err(error) => Ongoing::unproved(&format!("{error:#}")),
             },
             Act::Member => {
-                let host = u8::try_from(self.cluster.len() + self.nodes.len() + 1)?;
+                let host = self.spare_host();
                 let endpoints = self.cluster.addresses();
                 let folders = (self.folder.as_path(), self.logs.as_path());
                 let arrived =
@@ -118,6 +118,11 @@ impl Rig {
                 self.wire = Some(wire.await?);
                 Ongoing::unproved("no packet was touched")
             }
+            Act::Latency(round_trip) => self.move_apart(*round_trip, is_alone).await?,
+            Act::LinkReset(follower) => self.break_link(*follower).await?,
+            Act::Takeover => self.take_over().await?,
+            Act::NewAddress(replica) => self.move_away(*replica).await?,
+            Act::DnsOutage(leader) => self.begin_dns_outage(*leader).await?,
             Act::KillNode(node) => Ongoing::proved(self.nodes.kill(*node).await?.to_string()),
             Act::KillNodeAt(work) => self.kill_at(*work).await?,
             Act::Store(how) => {

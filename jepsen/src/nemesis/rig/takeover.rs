@@ -1,0 +1,87 @@
+//! Another cluster takes over the address of a killed leader. No write of the workload may reach it.
+
+use anyhow::{Context, Result};
+
+use super::require::Violation;
+use super::{Ongoing, Rig, Told};
+use crate::nemesis::foreign::{ETCD_PORT, Foreign, status_at};
+use crate::nemesis::plan::host;
+use crate::net::{CLIENTS, Rule};
+
+/// A takeover that is in force.
+pub(super) struct Takeover {
+    foreign: Foreign,
+    /// The replica that lost its address.
+    replica: usize,
+}
+
+impl Rig {
+    pub(super) async fn take_over(&mut self) -> Result<Ongoing> {
+        let spare = self.spare_host();
+        let folders = (self.folder.as_path(), self.logs.as_path());
+        let foreign = Foreign::start(&self.programs, &self.network, spare, folders).await?;
+        // With the same node ID on both sides, only the cluster ID distinguishes them.
+        let replica = self.replica_with_id(foreign.node_id).await?;
+        if let Err(error) = self.make_leader(replica).await {
+            return Ok(Ongoing::unproved(&format!("{error:#}")));
+        }
+        let mut rules: Vec<Rule> = (0..self.cluster.len()).map(host).map(Rule::Count).collect();
+        // An etcd client does not know its cluster, so it cannot avoid writing to another.
+        rules.push(Rule::ClosePort(CLIENTS, ETCD_PORT));
+        self.network.set_rules(spare, &rules)?;
+
+        // The address moves first, so that no connection to it is ever refused, which would reveal the leader's death.
+        let address = self.network.address(host(replica));
+        self.network.assign(spare, address)?;
+        self.network.release(host(replica), address)?;
+        self.takeover = Some(Takeover { foreign, replica });
+        self.cluster.kill(replica).await?;
+        self.network.announce(address)?;
+        self.require_writes(Some(replica)).await;
+        Ok(Ongoing::unproved(
+            "no replica connected to the other cluster",
+        ))
+    }
+
+    /// Returns the address to its replica, and inspects the other cluster.
+    pub(super) async fn end_takeover(&mut self) -> Result<Option<Told>> {
+        let Some(Takeover { foreign, replica }) = self.takeover.take() else {
+            return Ok(None);
+        };
+        let spare = self.spare_host();
+        let status = status_at(self.cluster.member(replica).client_address()).await;
+        let was_there = status.is_some_and(|status| status.cluster_id == foreign.cluster_id);
+        let attempts = self.network.attempts(spare)?;
+
+        let address = self.network.address(host(replica));
+        self.network.release(spare, address)?;
+        self.network.set_rules(spare, &[])?;
+        self.network.assign(host(replica), address)?;
+        self.network.announce(address)?;
+        self.cluster.start_member(replica)?;
+
+        let contents = foreign.contents().await?;
+        if !contents.is_empty() {
+            self.violations.push(Violation::Safety(format!(
+                "writes went to the other cluster at {address}, which has {}",
+                contents.join(", ")
+            )));
+        }
+        Ok((was_there && attempts > 0).then(|| {
+            Ok(format!(
+                "another cluster served at {address}, and replicas connected to it {attempts} times"
+            ))
+        }))
+    }
+
+    async fn replica_with_id(&self, node_id: u64) -> Result<usize> {
+        let mut found = None;
+        for replica in 0..self.cluster.len() {
+            let status = self.cluster.status(replica).await;
+            if status.is_some_and(|status| status.node_id == node_id) {
+                found = Some(replica);
+            }
+        }
+        found.with_context(|| format!("no replica responds as node {node_id}"))
+    }
+}

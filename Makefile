@@ -40,13 +40,13 @@ SEEDS ?= 200
 FROM ?= 1
 # How long `make soak` runs.
 MINUTES ?= 3
-# How long `make jepsen` and `make jepsen-calm` run.
+# How long `make jepsen`, `make jepsen-calm` and `make jepsen-distance` run.
 DURATION ?= 10m
 # Where `make bench-cost` keeps the figures of each commit.
 FIGURES ?= $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/quorate/cost.json
 
 .DEFAULT_GOAL := help
-.PHONY: help setup build quorate replica lab program programs demo demo-selftest up soak sim dist dist-test test test-slow test-ci test-all lint-replica lint-fuzz docs test-store cluster-test alerts-test browser-test test-faults faults-setup jepsen jepsen-smoke jepsen-selftest jepsen-compare jepsen-calm jepsen-stalled fuzz http2-test jepsen-setup etcd-diff etcd-selftest etcd-replay etcdctl-test etcd-clients-test kubernetes-test milvus-test check-wire descriptors bench-api bench-backup bench-capacity bench-compaction bench-cost bench-etcd bench-milvus bench-scale bench-store fmt lint clean-data datacoord-replay milvus milvus-demo deployments-test etcd-command-test
+.PHONY: help setup build quorate replica lab program programs demo demo-selftest up soak sim dist dist-test test test-slow test-ci test-all lint-replica lint-fuzz docs test-store cluster-test alerts-test browser-test test-faults faults-setup jepsen jepsen-smoke jepsen-selftest jepsen-compare jepsen-calm jepsen-stalled jepsen-distance fuzz http2-test jepsen-setup etcd-diff etcd-selftest etcd-replay etcdctl-test etcd-clients-test kubernetes-test milvus-test check-wire descriptors bench-api bench-backup bench-capacity bench-compaction bench-cost bench-etcd bench-milvus bench-scale bench-store fmt lint clean-data datacoord-replay milvus milvus-demo deployments-test etcd-command-test
 
 help: ## list the targets
 	@echo "make TARGET, where TARGET is one of"
@@ -169,6 +169,9 @@ jepsen-calm: jepsen-setup faults-setup build ## check that full load causes no e
 
 jepsen-stalled: jepsen-setup faults-setup build ## stall the disks of Quorate and of etcd for 40 s, and count the leases that are lost; as root
 	@scripts/jepsen-compare.sh $(TARGET) stalled
+
+jepsen-distance: jepsen-setup faults-setup build ## compare latency, throughput and elections with etcd, with members far apart; as root, on an idle machine: DURATION=10m ROUND_TRIPS=30,100,200 ONLY=quorate TOGETHER=1
+	@scripts/jepsen-compare.sh $(TARGET) distance --duration $(DURATION) $(if $(ROUND_TRIPS),--round-trips $(ROUND_TRIPS)) $(if $(ONLY),--only $(ONLY)) $(if $(TOGETHER),--together)
 
 fuzz: ## fuzz the HTTP/2 server and the bbolt reader, each target for MINUTES=20 of CPU time: ONLY="frames hpack connection bbolt"
 	@scripts/fuzz.sh $(TARGET) $(MINUTES) $(ONLY)

@@ -1,5 +1,5 @@
 #!/bin/sh
-# Runs a comparison of quorate-jepsen with etcd: jepsen-compare.sh TARGET compare|calm|stalled [OPTION]...
+# Runs a comparison of quorate-jepsen with etcd: jepsen-compare.sh TARGET compare|calm|stalled|distance [OPTION]...
 set -eu
 cd "$(dirname "$0")/.."
 

@@ -3,6 +3,7 @@
 
 mod calm;
 mod clients;
+mod distance;
 mod fault;
 mod neighbors;
 pub mod product;
@@ -26,11 +27,12 @@ use crate::net;
 use crate::stall::Stall;
 pub use calm::{CalmArgs, calm};
 use clients::Habits;
+pub use distance::{DistanceArgs, distance};
 use fault::{Case, Fault};
 use product::Product;
 use round::{Round, habits, round};
 pub use stalled::{StalledArgs, stalled};
-use system::System;
+use system::{Layout, System};
 use table::{Row, Side};
 
 /// How often a round that proved nothing is repeated.
@@ -142,7 +144,7 @@ pub fn run(args: Args) -> Result<bool> {
         binaries: [place.lab.programs.quorate.clone(), etcd],
         place,
         systems: [None, None],
-        slowable: false,
+        layout: Layout::Plain,
         started: 0,
         habits: habits(args.patience),
         stall: Stall::start(),
@@ -171,8 +173,7 @@ struct Comparison {
     systems: [Option<System>; 2],
     place: Place,
     binaries: [PathBuf; 2],
-    /// Whether their disks can be slowed.
-    slowable: bool,
+    layout: Layout,
     /// Number of clusters started so far, for their names.
     started: u32,
     habits: Habits,
@@ -183,10 +184,13 @@ struct Comparison {
 impl Comparison {
     async fn row(&mut self, case: &Case, rounds: u32) -> Result<Row> {
         let mut row = Row::new(*case);
-        let slowable = matches!(case.fault, Fault::SlowSyncs);
-        if self.slowable != slowable {
+        let layout = match case.fault {
+            Fault::SlowSyncs => Layout::Slowable,
+            _ => Layout::Plain,
+        };
+        if self.layout != layout {
             self.systems = [None, None];
-            self.slowable = slowable;
+            self.layout = layout;
         }
         for number in 0..rounds {
             // The two products take turns at going first.
@@ -210,7 +214,7 @@ impl Comparison {
                     let name = format!("{}-{}", product.name(), self.started);
                     let binary = &self.binaries[side];
                     let started =
-                        System::start(&self.place, &name, product, binary, self.slowable).await?;
+                        System::start(&self.place, &name, product, binary, self.layout).await?;
                     place.insert(started)
                 }
             };

@@ -53,6 +53,8 @@ enum Command {
     Calm(compare::CalmArgs),
     /// Stall the disks of Quorate and etcd; Quorate must keep every lease that is renewed
     Stalled(compare::StalledArgs),
+    /// Compare latency, throughput and elections of Quorate and etcd with their members 30 to 200 ms apart
+    Distance(compare::DistanceArgs),
     /// Send the same random requests to etcd and to three replicas; all responses and events must match
     EtcdDiff(difference::Args),
     /// Check a recorded history
@@ -88,6 +90,7 @@ fn main() -> ExitCode {
         Command::Compare(args) => compare::run(args),
         Command::Calm(args) => compare::calm(args),
         Command::Stalled(args) => compare::stalled(args),
+        Command::Distance(args) => compare::distance(args),
         Command::EtcdDiff(args) => difference::run(args),
         Command::Check { file } => judge(&file),
     };

@@ -7,7 +7,7 @@ use anyhow::{Context, Result};
 
 use super::clients::{Clients, Habits};
 use super::product::Product;
-use super::system::System;
+use super::system::{Layout, System};
 use super::{Place, Places, block_on, neighbors};
 use crate::run::{duration, seconds};
 use crate::stall::Stall;
@@ -55,7 +55,7 @@ pub fn calm(args: CalmArgs) -> Result<bool> {
 /// Returns whether the term stayed the same.
 async fn full_load(place: &Place, duration: Duration) -> Result<bool> {
     let binary = &place.lab.programs.quorate;
-    let system = System::start(place, "calm", Product::Quorate, binary, false).await?;
+    let system = System::start(place, "calm", Product::Quorate, binary, Layout::Plain).await?;
     let before = system.leader().await.context("nobody leads")?;
     let stall = Stall::start();
     let clients = Clients::start(system.product, &system.addresses(), &HABITS)?;

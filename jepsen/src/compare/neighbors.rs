@@ -11,7 +11,7 @@ use super::fault::Fault;
 use super::product::Product;
 use super::round::habits;
 use super::session::Sessions;
-use super::system::System;
+use super::system::{Layout, System};
 use crate::process::Process;
 use crate::run::seconds;
 
@@ -38,8 +38,9 @@ struct Outcome {
 /// Returns whether Quorate did no worse than etcd, and then replaced a killed leader in time.
 pub(super) async fn run(place: &Place, etcd: &Path, duration: Duration) -> Result<bool> {
     let binary = &place.lab.programs.quorate;
-    let mut quorate = System::start(place, "quorate", Product::Quorate, binary, false).await?;
-    let etcd = System::start(place, "etcd", Product::Etcd, etcd, false).await?;
+    let mut quorate =
+        System::start(place, "quorate", Product::Quorate, binary, Layout::Plain).await?;
+    let etcd = System::start(place, "etcd", Product::Etcd, etcd, Layout::Plain).await?;
     let noise = async {
         let file = place
             .lab

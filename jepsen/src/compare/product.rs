@@ -44,6 +44,28 @@ pub struct Addresses {
     pub health: String,
     /// For Quorate's etcd API.
     etcd: String,
+    /// Secures the peer port; none leaves it unencrypted.
+    pub peer_tls: Option<PeerTls>,
+}
+
+/// The PEM files with which a member authenticates to its peers.
+#[derive(Clone, Debug)]
+pub struct PeerTls {
+    cert: String,
+    key: String,
+    ca: String,
+}
+
+impl PeerTls {
+    /// The files that `quorate certs` writes into a directory for a host.
+    pub fn new(directory: &Path, host: &str) -> Self {
+        let file = |name: &str| format!("{}/{name}.pem", directory.display());
+        Self {
+            cert: file(host),
+            key: file(&format!("{host}-key")),
+            ca: file("ca"),
+        }
+    }
 }
 
 impl Addresses {
@@ -56,6 +78,7 @@ impl Addresses {
             peer,
             health,
             etcd,
+            peer_tls: None,
         }
     }
 }
@@ -93,24 +116,44 @@ impl Product {
         match self {
             Product::Quorate => {
                 let listen = [&addresses.client, &addresses.peer, &addresses.health];
-                // Neither product encrypts here.
-                let settings = [
-                    ("quorate.peer.insecure", "true"),
-                    ("quorate.listen.etcd", &addresses.etcd),
-                ];
-                let settings = settings.map(|(key, value)| (key.to_owned(), value.to_owned()));
+                let mut settings = match &addresses.peer_tls {
+                    Some(tls) => vec![
+                        ("quorate.peer.tls.cert", tls.cert.as_str()),
+                        ("quorate.peer.tls.key", &tls.key),
+                        ("quorate.peer.tls.ca", &tls.ca),
+                    ],
+                    None => vec![("quorate.peer.insecure", "true")],
+                };
+                settings.push(("quorate.listen.etcd", &addresses.etcd));
+                let settings = settings
+                    .into_iter()
+                    .map(|(key, value)| (key.to_owned(), value.to_owned()));
+                let settings: Vec<_> = settings.collect();
                 let args = server_args(data, listen.map(String::clone), &settings);
                 [vec![program], args].concat()
             }
             Product::Etcd => {
                 let name = |number: usize| format!("etcd-{number}");
-                let url = |address: &str| format!("http://{address}");
+                let scheme = addresses.peer_tls.as_ref().map_or("http", |_| "https");
+                let url = |peer: &str| format!("{scheme}://{peer}");
                 let all = members.iter().enumerate();
                 let all =
                     all.map(|(number, member)| format!("{}={}", name(number), url(&member.peer)));
                 let all = all.collect::<Vec<_>>().join(",");
-                let (client, peer) = (url(&addresses.client), url(&addresses.peer));
+                let (client, peer) = (format!("http://{}", addresses.client), url(&addresses.peer));
                 let data = data.display().to_string();
+                let own_name = name(own);
+                let tls = addresses.peer_tls.iter().flat_map(|tls| {
+                    [
+                        "--peer-cert-file",
+                        &tls.cert,
+                        "--peer-key-file",
+                        &tls.key,
+                        "--peer-trusted-ca-file",
+                        &tls.ca,
+                        "--peer-client-cert-auth",
+                    ]
+                });
                 [
                     // It must not outlive this process, however that ends.
                     "setpriv",
@@ -118,7 +161,7 @@ impl Product {
                     "KILL",
                     &program,
                     "--name",
-                    &name(own),
+                    &own_name,
                     "--data-dir",
                     &data,
                     "--listen-client-urls",
@@ -136,8 +179,10 @@ impl Product {
                     "--log-level",
                     "warn",
                 ]
+                .into_iter()
+                .chain(tls)
                 .map(str::to_owned)
-                .to_vec()
+                .collect()
             }
         }
     }

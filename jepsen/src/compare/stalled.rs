@@ -8,7 +8,7 @@ use anyhow::{Context, Result, ensure};
 use super::clients::{Clients, Habits};
 use super::product::Product;
 use super::session::Sessions;
-use super::system::System;
+use super::system::{Layout, System};
 use super::{Place, Places, block_on};
 use crate::run::duration;
 
@@ -54,7 +54,7 @@ pub fn stalled(args: StalledArgs) -> Result<bool> {
                     &format!("{}-{number}", product.name()),
                     product,
                     binary,
-                    true,
+                    Layout::Slowable,
                 )
                 .await
             };

@@ -10,10 +10,10 @@ use nix::sys::signal::Signal;
 
 use super::Place;
 use super::fault::Fault;
-use super::product::{Addresses, Product};
-use crate::cluster::{BASE_PORT, Leader};
+use super::product::{Addresses, PeerTls, Product};
+use crate::cluster::{BASE_PORT, Leader, cli};
 use crate::mount::LossyDisk;
-use crate::net::Network;
+use crate::net::{Network, Wire};
 use crate::process::Process;
 use crate::wait::until_within;
 
@@ -22,6 +22,19 @@ const MEMBERS: u8 = 3;
 const CALM_TIMEOUT: Duration = Duration::from_secs(30);
 /// Deadline of a write that tests this.
 const CALM_DEADLINE: Duration = Duration::from_millis(300);
+/// Round trips that such a write may take in addition, through a follower.
+const CALM_ROUND_TRIPS: u32 = 5;
+
+/// The disks and links of a cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Layout {
+    /// Those of this machine.
+    Plain,
+    /// Syncs can be slowed, but the disks are slower anyway, for both products alike.
+    Slowable,
+    /// The members are this round trip apart from their start on, and use TLS with each other.
+    Apart(Duration),
+}
 
 /// One member. Fields are dropped in order, so the process ends before its disk is unmounted.
 struct Member {
@@ -39,13 +52,15 @@ pub struct System {
     pub product: Product,
     members: Vec<Member>,
     addresses: Vec<Addresses>,
+    /// Deadline of a write that tests whether a member serves.
+    calm_deadline: Duration,
+    _latency: Option<Wire>,
     // The last field, so that hosts are removed when nothing runs on them any more.
     network: Network,
 }
 
 impl System {
-    /// Starts three members and waits until all take writes. Their logs are called `NAME-HOST.log`. With `slowable`,
-    /// their syncs can be slowed, but the disks are slower anyway, for both products alike.
+    /// Starts three members and waits until all take writes. Their logs are called `NAME-HOST.log`.
     ///
     /// # Errors
     /// A member cannot be started, or takes no writes in time.
@@ -54,19 +69,47 @@ impl System {
         name: &str,
         product: Product,
         binary: &Path,
-        slowable: bool,
+        layout: Layout,
     ) -> Result<Self> {
-        let network = Network::up(&place.lab.programs.kit, MEMBERS)?;
-        let addresses: Vec<Addresses> = (1..=MEMBERS)
+        let programs = &place.lab.programs;
+        let network = Network::up(&programs.kit, MEMBERS)?;
+        let mut addresses: Vec<Addresses> = (1..=MEMBERS)
             .map(|host| Addresses::new(&network.address(host), BASE_PORT))
             .collect();
         let folder = place.lab.part(name)?;
+        let (mut latency, mut calm_deadline) = (None, CALM_DEADLINE);
+        if let Layout::Apart(round_trip) = layout {
+            let hosts: Vec<u8> = (1..=MEMBERS).collect();
+            let log = place.logs.join(format!("{name}-latency.log"));
+            latency = Some(
+                network
+                    .delay(&programs.latency(), &hosts, round_trip, &log)
+                    .await?,
+            );
+            calm_deadline += round_trip * CALM_ROUND_TRIPS;
+            let ips: Vec<String> = hosts
+                .iter()
+                .map(|host| network.address(*host).to_string())
+                .collect();
+            let certs = folder.join("certs");
+            let args = [
+                "certs",
+                "--out",
+                &certs.display().to_string(),
+                "--hosts",
+                &ips.join(","),
+            ];
+            cli(&programs.quorate, &[], &args).await?;
+            for (member, ip) in addresses.iter_mut().zip(&ips) {
+                member.peer_tls = Some(PeerTls::new(&certs, ip));
+            }
+        }
         let mut members = Vec::new();
         for (own, host) in (1..=MEMBERS).enumerate() {
             let mount = folder.join(format!("{host}"));
             fs::create_dir_all(&mount)
                 .with_context(|| format!("cannot make {}", mount.display()))?;
-            let disk = if slowable {
+            let disk = if layout == Layout::Slowable {
                 let disk = LossyDisk::mount(&place.lab.programs.lossfs(), &mount).await?;
                 // etcd maps its database into memory, which needs the page cache.
                 disk.control("cache=1")?;
@@ -90,6 +133,8 @@ impl System {
             product,
             members,
             addresses,
+            calm_deadline,
+            _latency: latency,
             network,
         };
         product.form(binary, &system.addresses).await?;
@@ -119,6 +164,15 @@ impl System {
         self.members[index].disk()
     }
 
+    /// Measures the round trip from a member to the next one, `count` times.
+    ///
+    /// # Errors
+    /// No ping returns.
+    pub async fn ping_from(&self, index: usize, count: usize) -> Result<Vec<Duration>> {
+        let next = (index + 1) % self.members.len();
+        self.network.ping(host(index), host(next), count).await
+    }
+
     /// The leader with the highest term, among the members that answer.
     pub async fn leader(&self) -> Option<Leader> {
         let ask = |index: usize| async move {
@@ -140,7 +194,10 @@ impl System {
             let what = format!("{} {} takes writes", self.product.name(), index + 1);
             until_within(CALM_TIMEOUT, &what, async || {
                 let mut writer = self.product.writer(&member.client)?;
-                Ok(writer.put("compare-calm", b"", CALM_DEADLINE).await.ok())
+                Ok(writer
+                    .put("compare-calm", b"", self.calm_deadline)
+                    .await
+                    .ok())
             })
             .await
             .with_context(|| self.last_words(index))?;

@@ -45,6 +45,8 @@ struct Shared {
     turn: AtomicU64,
     /// Number of readers so far, for their names.
     readers: AtomicU64,
+    /// Whether reads go to random replicas, or all to the leader.
+    reads_directly: AtomicBool,
     stop: AtomicBool,
     etcd: etcd::Common,
 }
@@ -103,6 +105,7 @@ impl Load {
             dirty: Mutex::default(),
             turn: AtomicU64::new(0),
             readers: AtomicU64::new(0),
+            reads_directly: AtomicBool::new(true),
             stop: AtomicBool::new(false),
             etcd: etcd::Common::new(etcd),
         });
@@ -130,6 +133,7 @@ impl Load {
                 dirty: Mutex::new(written.collect()),
                 turn: AtomicU64::new(0),
                 readers: AtomicU64::new(0),
+                reads_directly: AtomicBool::new(true),
                 stop: AtomicBool::new(false),
                 etcd: self.shared.etcd.fork(),
                 history,
@@ -148,6 +152,12 @@ impl Load {
         }
         etcd::work(&self.shared, seed, &mut self.clients);
         etcd::watch(&self.shared, seed, &mut self.watchers);
+    }
+
+    /// Allows or stops reads at random replicas. A request for one given address is served by whichever cluster is
+    /// there.
+    pub fn read_directly(&self, allowed: bool) {
+        self.shared.reads_directly.store(allowed, Ordering::Relaxed);
     }
 
     /// Waits until this many more operations are acknowledged.

@@ -106,6 +106,7 @@ impl Stage {
         let from = self.history.now();
         let mut healed = from;
         let history = self.history.clone();
+        self.load.read_directly(!kinds.contains(&Kind::Takeover));
         self.stalled();
         let told = self.rig.endure(&faults, hold, || healed = history.now());
         let mut trouble = Vec::new();
@@ -114,6 +115,7 @@ impl Stage {
             vec![Err("it went wrong".to_owned()); kinds.len()]
         });
         self.history.nemesis("undone");
+        self.load.read_directly(true);
 
         let mut void = None;
         let stalled = self.stalled();

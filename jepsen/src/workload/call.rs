@@ -9,6 +9,7 @@ use quorate_rpc::{Client, ClientError, Effect, LeaderChannel, Retry, headers};
 use rand::seq::IndexedRandom;
 use tonic::{Response, Status};
 
+use super::Shared;
 use crate::history::Outcome;
 
 /// How long a random replica may take for a read.
@@ -37,11 +38,20 @@ pub(super) fn term<T>(answer: &Response<T>) -> Option<u64> {
 }
 
 /// Makes a read that every replica answers at a random one, and at the leader if that one does not answer.
-pub(super) async fn read<T, F, Fut>(client: &Client, deadline: Duration, call: F) -> Answer<T>
+pub(super) async fn read<T, F, Fut>(
+    shared: &Shared,
+    caller: u64,
+    deadline: Duration,
+    call: F,
+) -> Answer<T>
 where
     F: Fn(LeaderChannel) -> Fut,
     Fut: Future<Output = Result<Response<T>, Status>>,
 {
+    let client = shared.client(caller);
+    if !shared.reads_directly.load(Ordering::Relaxed) {
+        return ask(client, deadline, call).await;
+    }
     let endpoints = client.endpoints();
     let chosen = endpoints.choose(&mut rand::rng());
     let reading = async {

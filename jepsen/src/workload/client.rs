@@ -160,7 +160,7 @@ impl Caller {
             value: None,
         };
         let open = self.invoke(&call);
-        let answer = read(self.shared.client(self.number), DEADLINE, |replica| {
+        let answer = read(&self.shared, self.number, DEADLINE, |replica| {
             let key = key.clone();
             async move { MetaClient::new(replica).get(GetRequest { key }).await }
         })

@@ -53,7 +53,7 @@ pub(super) async fn run(shared: &Shared) -> Result<usize> {
             limit: 0,
             after: after.clone(),
         };
-        let answer = read(shared.client(0), DEADLINE, |replica| {
+        let answer = read(shared, 0, DEADLINE, |replica| {
             let request = request.clone();
             async move { MetaClient::new(replica).list(request).await }
         })

@@ -100,7 +100,7 @@ impl Caller {
             channel: channel.to_owned(),
             stream: Vec::new(),
         };
-        read(self.shared.client(self.number), DEADLINE, |replica| {
+        read(&self.shared, self.number, DEADLINE, |replica| {
             let request = request.clone();
             async move { NodesClient::new(replica).get_coverage(request).await }
         })

@@ -165,15 +165,11 @@ impl Caller {
     async fn list_collections(&mut self) {
         let call = read_set(COLLECTIONS, Vec::new());
         let open = self.invoke(&call);
-        let answer = read(
-            self.shared.client(self.number),
-            DEADLINE,
-            |replica| async move {
-                CollectionsClient::new(replica)
-                    .list_collections(ListCollectionsRequest::default())
-                    .await
-            },
-        )
+        let answer = read(&self.shared, self.number, DEADLINE, |replica| async move {
+            CollectionsClient::new(replica)
+                .list_collections(ListCollectionsRequest::default())
+                .await
+        })
         .await;
         self.record(open, call, answer, |reply| {
             let names = reply.collections.iter().map(|one| one.name.clone());
@@ -234,7 +230,7 @@ impl Caller {
         };
         let call = read_set(&indexes(of), Vec::new());
         let open = self.invoke(&call);
-        let answer = read(self.shared.client(self.number), DEADLINE, |replica| {
+        let answer = read(&self.shared, self.number, DEADLINE, |replica| {
             let request = request.clone();
             async move {
                 reply_to_result(

@@ -67,9 +67,12 @@ impl Network {
 
     /// The prefix that makes a command run on a host.
     pub fn on(&self, host: u8) -> Vec<String> {
-        ["ip", "netns", "exec", &self.name(host)]
-            .map(str::to_owned)
-            .to_vec()
+        match host {
+            CLIENTS => Vec::new(),
+            _ => ["ip", "netns", "exec", &self.name(host)]
+                .map(str::to_owned)
+                .to_vec(),
+        }
     }
 
     /// Makes exactly these cuts and ends all others.

@@ -35,6 +35,8 @@ pub const SETTINGS: [(&str, &str); 9] = [
 const COLLECTIONS: &str = "2";
 /// The prefix of their names.
 pub const PREFIX: &str = "soak_";
+/// The group ID of the soak and its commands, by which a firewall rule can select their packets.
+pub const GROUP: u32 = 61_000;
 /// How long it may take until all rows are written out, compacted and collected as garbage.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(240);
 /// Counters of the soak, each with the least value at which a run proves something.
@@ -73,6 +75,10 @@ impl Rows {
     ) -> Result<Self> {
         let report = logs.join("rows.json");
         let args = [
+            "--regid",
+            &GROUP.to_string(),
+            "--keep-groups",
+            &programs.quorate.display().to_string(),
             "soak",
             "-o",
             "json",
@@ -89,7 +95,7 @@ impl Rows {
         let mut variables = store.variables().to_vec();
         variables.push(("QUORATE_ENDPOINTS".to_owned(), endpoints.join(",")));
         let log = logs.join("rows.log");
-        let process = Process::start_apart(&programs.quorate, &args, &variables, &report, &log)?;
+        let process = Process::start_apart(Path::new("setpriv"), &args, &variables, &report, &log)?;
         Ok(Self { process, report })
     }
 

@@ -187,7 +187,8 @@ async fn keep_writing(clusters: &[Measured], habits: &Habits, duration: Duration
         let writes = acks.since(Duration::ZERO);
         ensure!(writes > 0, "{name} acknowledged no write in {duration:?}");
         println!(
-            "{name}: {writes} writes in {duration:?}, longest time without one {}; the machine stalled for at most {stalled:.0?}",
+            "{name}: {writes} writes in {duration:?}, longest time without one {}; \
+             the machine stalled for at most {stalled:.0?}",
             seconds(acks.longest_gap(Duration::ZERO, duration).length)
         );
     }

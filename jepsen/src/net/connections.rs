@@ -5,7 +5,7 @@ use std::process::Stdio;
 
 use anyhow::{Context, Result, ensure};
 
-use super::{Network, cut};
+use super::{CLIENTS, Network, cut};
 
 const TABLE: &str = "inet connections";
 
@@ -58,11 +58,25 @@ impl Network {
             )
         };
         let lines: String = rules.iter().map(line).collect();
-        let text = format!(
-            "table {TABLE}\ndelete table {TABLE}\ntable {TABLE} {{\nchain in {{\n\
-             type filter hook input priority -100; policy accept;\n{lines}}}\n}}\n"
-        );
-        self.output(host, &["nft", "-f", "-"], &text).map(drop)
+        self.set_table(host, "input", &lines)
+    }
+
+    /// Refuses the connections from clients with this group ID to these hosts, and to no others.
+    ///
+    /// # Errors
+    /// `nft` rejects the rules.
+    pub fn block_group(&self, group: u32, hosts: &[u8]) -> Result<()> {
+        let line = |host: &u8| {
+            let address = self.address(*host);
+            format!(
+                "meta skgid {group} ip daddr {address} meta l4proto tcp reject with tcp reset\n"
+            )
+        };
+        self.set_table(
+            CLIENTS,
+            "output",
+            &hosts.iter().map(line).collect::<String>(),
+        )
     }
 
     /// Attempts to connect that a host's rules have counted.
@@ -72,6 +86,14 @@ impl Network {
     pub fn attempts(&self, host: u8) -> Result<u64> {
         let listed = self.output(host, &["nft", &format!("list table {TABLE}")], "")?;
         Ok(cut::counted(&listed))
+    }
+
+    fn set_table(&self, host: u8, hook: &str, lines: &str) -> Result<()> {
+        let text = format!(
+            "table {TABLE}\ndelete table {TABLE}\ntable {TABLE} {{\nchain rules {{\n\
+             type filter hook {hook} priority -100; policy accept;\n{lines}}}\n}}\n"
+        );
+        self.output(host, &["nft", "-f", "-"], &text).map(drop)
     }
 
     fn output(&self, host: u8, args: &[&str], input: &str) -> Result<String> {

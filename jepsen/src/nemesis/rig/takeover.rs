@@ -7,6 +7,7 @@ use super::{Ongoing, Rig, Told};
 use crate::nemesis::foreign::{ETCD_PORT, Foreign, status_at};
 use crate::nemesis::plan::host;
 use crate::net::{CLIENTS, Rule};
+use crate::rows;
 
 /// A takeover that is in force.
 pub(super) struct Takeover {
@@ -29,6 +30,8 @@ impl Rig {
         // An etcd client does not know its cluster, so it cannot avoid writing to another.
         rules.push(Rule::ClosePort(CLIENTS, ETCD_PORT));
         self.network.set_rules(spare, &rules)?;
+        // Nor can the soak's commands: each is a new client, which adopts the first cluster that it reaches.
+        self.network.block_group(rows::GROUP, &[host(replica)])?;
 
         // The address moves first, so that no connection to it is ever refused, which would reveal the leader's death.
         let address = self.network.address(host(replica));
@@ -56,6 +59,7 @@ impl Rig {
         let address = self.network.address(host(replica));
         self.network.release(spare, address)?;
         self.network.set_rules(spare, &[])?;
+        self.network.block_group(rows::GROUP, &[])?;
         self.network.assign(host(replica), address)?;
         self.network.announce(address)?;
         self.cluster.start_member(replica)?;

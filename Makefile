@@ -158,7 +158,7 @@ faults-setup:
 jepsen: jepsen-setup programs ## break processes, disks, clocks, networks and the object store under load; as root: DURATION=10m SEED=… NEMESES=kill,rolling OTHER=…/earlier/quorate
 	@scripts/jepsen.sh $(TARGET) $(BIN) --duration $(DURATION) $(if $(SEED),--seed $(SEED)) $(if $(NEMESES),--nemeses $(NEMESES)) $(if $(OTHER),--other $(OTHER))
 
-jepsen-smoke: jepsen-setup programs ## run Jepsen with every fault once, in less than three minutes
+jepsen-smoke: jepsen-setup programs ## run Jepsen with every fault once, in a few minutes
 	@scripts/jepsen.sh $(TARGET) $(BIN) --duration 0 --together $(if $(SEED),--seed $(SEED)) $(if $(NEMESES),--nemeses $(NEMESES))
 
 jepsen-compare: jepsen-setup faults-setup build ## inject the same faults into Quorate and etcd, alternately, and compare write downtime; as root: ROUNDS=10 ONLY=kill,pause GAPS=1

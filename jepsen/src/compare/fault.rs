@@ -76,7 +76,7 @@ impl Case {
     /// All of them, in the order of the table.
     pub const ALL: [Case; 14] = [
         leader("kill", "leader killed", Fault::Kill, AT_ONCE),
-        leader("pause", "leader paused", Fault::Pause, SOON),
+        leader("pause", "leader paused", Fault::Pause, PAUSED),
         leader("blackhole", "leader reached by nobody", ALONE, SOON),
         leader(
             "isolate",
@@ -128,7 +128,7 @@ impl Case {
 
     /// Whether it is made in as many rounds as were asked for. The others have fewer.
     pub fn is_frequent(&self) -> bool {
-        self.mark.like_etcd
+        self.mark.like_etcd || self.name == "pause"
     }
 }
 
@@ -145,6 +145,12 @@ const AT_ONCE: Mark = Mark {
     median: Some(Duration::from_millis(200)),
     like_etcd: true,
     ..within(1000)
+};
+
+/// Both products wait for a timeout of about the same length, so chance decides which is faster.
+const PAUSED: Mark = Mark {
+    like_etcd: false,
+    ..SOON
 };
 
 const CUT_OFF: Mark = Mark {

@@ -1,15 +1,19 @@
 //! Hosts on this machine: network namespaces on a bridge, and the links that are cut between them.
 //!
-//! Each lab has its own subnet, so that several can run side by side. It claims the subnet's number with an abstract
-//! socket, which the kernel releases however the process ends. So the next lab finds and removes what a killed one
-//! left.
+//! The bridge is in the harness's [own namespace](isolate), so runs do not affect each other or the machine. Each network
+//! of a run has its own subnet, whose number it claims with an abstract socket.
 
+mod address;
+mod connections;
 mod cut;
+mod latency;
+mod namespace;
+mod resolver;
 mod wire;
 
 use std::ffi::OsStr;
 use std::io::Write;
-use std::net::{IpAddr, Ipv4Addr, UdpSocket};
+use std::net::Ipv4Addr;
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::{SocketAddr, UnixListener};
 use std::os::unix::process::CommandExt;
@@ -18,7 +22,11 @@ use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, bail};
 
+pub use connections::Rule;
 pub use cut::{CLIENTS, Cut, away, both, ring};
+pub use latency::JITTER_PERCENT;
+pub use namespace::isolate;
+pub use resolver::{Resolver, host_name};
 pub use wire::Wire;
 
 /// Second octets of the subnets, 10.N.0.0/24.
@@ -41,25 +49,15 @@ impl Network {
     /// # Errors
     /// Every subnet is in use, or a tool fails.
     pub fn up(kit: &Path, hosts: u8) -> Result<Self> {
-        for net in NETS.filter(|net| bridge(*net).exists()) {
-            if let Some(claim) = claim(net)? {
-                // Dropping it removes what a killed lab left.
-                drop(Self::new(kit, net, 0, claim));
-            }
-        }
         let (net, claim) = free_net()?;
-        let network = Self::new(kit, net, hosts, claim);
-        network.script(&["up", &hosts.to_string()])?;
-        Ok(network)
-    }
-
-    fn new(kit: &Path, net: u8, hosts: u8, claim: UnixListener) -> Self {
-        Self {
+        let network = Self {
             kit: kit.to_owned(),
             net,
             hosts,
             _claim: claim,
-        }
+        };
+        network.script(&["up", &hosts.to_string()])?;
+        Ok(network)
     }
 
     /// A host's address.
@@ -69,9 +67,12 @@ impl Network {
 
     /// The prefix that makes a command run on a host.
     pub fn on(&self, host: u8) -> Vec<String> {
-        ["ip", "netns", "exec", &self.name(host)]
-            .map(str::to_owned)
-            .to_vec()
+        match host {
+            CLIENTS => Vec::new(),
+            _ => ["ip", "netns", "exec", &self.name(host)]
+                .map(str::to_owned)
+                .to_vec(),
+        }
     }
 
     /// Makes exactly these cuts and ends all others.
@@ -115,7 +116,7 @@ impl Network {
                 .tool(host, &["nft", "list", "ruleset"])
                 .output()
                 .context("cannot run nft")?;
-            dropped += cut::dropped(&String::from_utf8_lossy(&output.stdout));
+            dropped += cut::counted(&String::from_utf8_lossy(&output.stdout));
         }
         Ok(dropped)
     }
@@ -206,7 +207,7 @@ fn is_host(name: &str, prefix: &str) -> bool {
         .is_some_and(|host| !host.is_empty() && host.bytes().all(|byte| byte.is_ascii_digit()))
 }
 
-/// Claims a subnet, unless a lab has it.
+/// Claims a subnet, unless another network has it.
 fn claim(net: u8) -> Result<Option<UnixListener>> {
     let name = SocketAddr::from_abstract_name(format!("quorate-jepsen-{net}").as_bytes())
         .context("abstract sockets are missing here")?;
@@ -215,13 +216,8 @@ fn claim(net: u8) -> Result<Option<UnixListener>> {
 
 /// Finds a subnet that nobody uses and claims it.
 fn free_net() -> Result<(u8, UnixListener)> {
-    let count = NETS.end - NETS.start;
-    let first = rand::random_range(0..count);
-    for step in 0..count {
-        let net = NETS.start + (first + step) % count;
-        if let Some(claim) = claim(net)?
-            && !in_use(net)
-        {
+    for net in NETS {
+        if let Some(claim) = claim(net)? {
             return Ok((net, claim));
         }
     }
@@ -232,29 +228,16 @@ fn free_net() -> Result<(u8, UnixListener)> {
     )
 }
 
-/// Whether this machine has an address in that subnet.
-fn in_use(net: u8) -> bool {
-    let own = UdpSocket::bind("0.0.0.0:0").and_then(|socket| {
-        socket.connect((Ipv4Addr::new(10, net, 0, 1), 9))?;
-        socket.local_addr()
-    });
-    match own.map(|own| own.ip()) {
-        Ok(IpAddr::V4(own)) => own.octets()[..2] == [10, net],
-        _ => false,
-    }
-}
-
-/// The path that exists while a subnet's bridge does.
-fn bridge(net: u8) -> PathBuf {
-    Path::new("/sys/class/net").join(format!("{}br", prefix(net)))
-}
-
 /// Checks that the tools are installed.
 ///
 /// # Errors
 /// A tool is missing.
 pub fn check_tools() -> Result<()> {
-    for (tool, package) in [("ip", "iproute2"), ("nft", "nftables")] {
+    for (tool, package) in [
+        ("ip", "iproute2"),
+        ("nft", "nftables"),
+        ("ping", "iputils-ping"),
+    ] {
         let there = Command::new(tool)
             .arg("-V")
             .stdin(Stdio::null())

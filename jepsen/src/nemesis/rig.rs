@@ -2,25 +2,33 @@
 
 mod away;
 mod begin;
+mod dns_outage;
+mod latency;
+mod link_reset;
+mod new_address;
+mod require;
+mod takeover;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
-use nix::sys::signal::Signal;
 use tokio::net::TcpStream;
 
 use super::guest::Guest;
 use super::nodes::Nodes;
-use super::plan::Act;
+use super::plan::{Act, host};
 use super::{Fault, disk};
 use crate::cluster::Cluster;
 use crate::fault::clock;
 use crate::lab::Programs;
-use crate::net::{Cut, Network, Wire};
+use crate::net::{Cut, Network, Resolver, Wire};
 use crate::process::Process;
 use crate::store::ObjectStore;
+use link_reset::BrokenLink;
+pub use require::Violation;
+use takeover::Takeover;
 
 /// A stop that is shorter than the shortest election timeout, 200 ms.
 const STUTTER: Duration = Duration::from_millis(100);
@@ -71,6 +79,12 @@ pub struct Rig {
     nodes: Nodes,
     guest: Option<Guest>,
     wire: Option<Wire>,
+    takeover: Option<Takeover>,
+    broken_link: Option<BrokenLink>,
+    /// A DNS lookup that waits for the resolver.
+    lookup: Option<Process>,
+    violations: Vec<Violation>,
+    resolver: Resolver,
     store: ObjectStore,
     network: Arc<Network>,
     programs: Programs,
@@ -89,7 +103,7 @@ impl Rig {
     /// A data node cannot be started.
     pub fn new(
         cluster: Cluster,
-        network: Arc<Network>,
+        (network, resolver): (Arc<Network>, Resolver),
         store: ObjectStore,
         nodes: usize,
         programs: &Programs,
@@ -112,6 +126,11 @@ impl Rig {
             nodes: started,
             guest: None,
             wire: None,
+            takeover: None,
+            broken_link: None,
+            lookup: None,
+            violations: Vec::new(),
+            resolver,
             store,
             network,
             programs: programs.clone(),
@@ -150,7 +169,7 @@ impl Rig {
         let mut ongoing = Vec::new();
         let mut done = Ok(());
         for fault in faults {
-            match self.begin(&fault.act).await {
+            match self.begin(&fault.act, faults.len() == 1).await {
                 Ok(begun) => ongoing.push(begun),
                 Err(error) => {
                     done = Err(error.context(format!("cannot do {}", fault.kind.name())));
@@ -192,13 +211,13 @@ impl Rig {
             for (fault, begun) in faults.iter().zip(&mut *ongoing) {
                 match fault.act {
                     Act::Stutter(replica) => {
-                        self.signal(replica, Signal::SIGSTOP);
+                        self.freeze(replica);
                         tokio::time::sleep(STUTTER).await;
-                        if self.is_stopped(replica) {
+                        if self.is_frozen(replica) {
                             begun.before += 1;
                             begun.told = Ok(format!("stopped {} times", begun.before));
                         }
-                        self.signal(replica, Signal::SIGCONT);
+                        self.thaw(replica);
                         rest = STUTTER;
                     }
                     Act::Drift(replica, permille) => {
@@ -223,7 +242,7 @@ impl Rig {
     /// The proof at the end of its time that a fault is in force.
     async fn look(&mut self, act: &Act, before: u64) -> Result<Option<Told>> {
         Ok(match act {
-            Act::Pause(replica) if self.is_stopped(*replica) => {
+            Act::Pause(replica) if self.is_frozen(*replica) => {
                 Some(Ok(format!("pid {} stopped", listed(&[self.pid(*replica)]))))
             }
             Act::Clock(replica) => {
@@ -276,7 +295,7 @@ impl Rig {
                 }
             }
             Act::Pause(replica) | Act::Stutter(replica) => {
-                self.signal(*replica, Signal::SIGCONT);
+                self.thaw(*replica);
             }
             Act::Suspend(replica) => return self.resume(*replica).await,
             Act::Clock(replica) | Act::Drift(replica, _) => {
@@ -300,6 +319,12 @@ impl Rig {
             }
             Act::Cut(_) => self.network.cut(NOTHING)?,
             Act::Wire(..) => return self.mend().await,
+            // Its proof is the measured round trip.
+            Act::Latency(_) => drop(self.mend().await?),
+            Act::LinkReset(follower) => return self.restore_link(*follower).await,
+            Act::Takeover => return self.end_takeover().await,
+            Act::NewAddress(replica) => self.move_back(*replica).await?,
+            Act::DnsOutage(leader) => return self.end_dns_outage(*leader),
             Act::Restart(_)
             | Act::Rolling
             | Act::Lag(_)
@@ -325,9 +350,20 @@ impl Rig {
         Ok(())
     }
 
-    fn signal(&self, replica: usize, signal: Signal) {
+    /// The host that has neither a replica nor a data node.
+    fn spare_host(&self) -> u8 {
+        host(self.cluster.len() + self.nodes.len())
+    }
+
+    fn freeze(&self, replica: usize) {
         if let Some(process) = self.cluster.member(replica).process() {
-            process.signal(signal);
+            process.freeze();
+        }
+    }
+
+    fn thaw(&self, replica: usize) {
+        if let Some(process) = self.cluster.member(replica).process() {
+            process.thaw();
         }
     }
 
@@ -335,9 +371,9 @@ impl Rig {
         self.cluster.member(replica).process()?.pid()
     }
 
-    fn is_stopped(&self, replica: usize) -> bool {
+    fn is_frozen(&self, replica: usize) -> bool {
         let process = self.cluster.member(replica).process();
-        process.is_some_and(Process::is_stopped)
+        process.is_some_and(Process::is_frozen)
     }
 }
 

@@ -3,7 +3,6 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
-use nix::sys::signal::Signal;
 use quorate_rpc::Retry;
 use quorate_rpc::proto::quorate::collection::ListCollectionsRequest;
 use quorate_rpc::proto::quorate::collection::collections_client::CollectionsClient;
@@ -27,7 +26,7 @@ const WORK_TIMEOUT: Duration = Duration::from_secs(15);
 const ORDER_PERIOD: Duration = Duration::from_secs(3);
 
 impl Rig {
-    pub(super) async fn begin(&mut self, act: &Act) -> Result<Ongoing> {
+    pub(super) async fn begin(&mut self, act: &Act, is_alone: bool) -> Result<Ongoing> {
         Ok(match act {
             Act::Kill(replicas) => self.kill(replicas).await?,
             Act::LosePower(replicas, seed) => {
@@ -66,7 +65,7 @@ impl Rig {
                 Err(error) => Ongoing::unproved(&format!("{error:#}")),
             },
             Act::Member => {
-                let host = u8::try_from(self.cluster.len() + self.nodes.len() + 1)?;
+                let host = self.spare_host();
                 let endpoints = self.cluster.addresses();
                 let folders = (self.folder.as_path(), self.logs.as_path());
                 let arrived =
@@ -75,14 +74,14 @@ impl Rig {
                 Ongoing::unproved("it did not join")
             }
             Act::Pause(replica) => {
-                self.signal(*replica, Signal::SIGSTOP);
+                self.freeze(*replica);
                 Ongoing::unproved("it was never seen stopped")
             }
             Act::Suspend(replica) => {
                 if self.cluster.member(*replica).clock().is_none() {
                     bail!("its monotonic clock cannot stand still");
                 }
-                self.signal(*replica, Signal::SIGSTOP);
+                self.freeze(*replica);
                 Ongoing::unproved("its monotonic clock never stood still")
             }
             Act::Stutter(_) => Ongoing::unproved("it was never seen stopped"),
@@ -119,6 +118,11 @@ impl Rig {
                 self.wire = Some(wire.await?);
                 Ongoing::unproved("no packet was touched")
             }
+            Act::Latency(round_trip) => self.move_apart(*round_trip, is_alone).await?,
+            Act::LinkReset(follower) => self.break_link(*follower).await?,
+            Act::Takeover => self.take_over().await?,
+            Act::NewAddress(replica) => self.move_away(*replica).await?,
+            Act::DnsOutage(leader) => self.begin_dns_outage(*leader).await?,
             Act::KillNode(node) => Ongoing::proved(self.nodes.kill(*node).await?.to_string()),
             Act::KillNodeAt(work) => self.kill_at(*work).await?,
             Act::Store(how) => {

@@ -140,7 +140,12 @@ impl TimestampAllocator {
 
     fn has_little_left(&self, times: &Times) -> bool {
         let left_ms = times.bound.ms_since(times.last);
-        u128::from(left_ms) < self.window.as_millis() / 2
+        u128::from(left_ms) < self.window().as_millis() / 2
+    }
+
+    /// The configured window. On a slow network it is longer, so that half of it outlasts the commit that extends it.
+    fn window(&self) -> Duration {
+        self.window + self.proposer.quorum_distance().unwrap_or_default() * 2
     }
 
     /// Waits until calls have left little of the window, and extends it.
@@ -169,7 +174,7 @@ impl TimestampAllocator {
             // Too many were asked for: let physical time catch up rather than run away from it.
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
-        let window_ms = u64::try_from(self.window.as_millis()).unwrap_or(u64::MAX);
+        let window_ms = u64::try_from(self.window().as_millis()).unwrap_or(u64::MAX);
         let bound = self.physical.now().max(last).plus_ms(window_ms);
         let command = Command::AdvanceClock(pb::AdvanceClock { bound: bound.0 });
         let stamped = fenced(self.term, physical, command);

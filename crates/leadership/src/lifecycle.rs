@@ -72,7 +72,8 @@ pub(crate) async fn run(node: Arc<Node>, subsystems: Vec<Arc<dyn Subsystem>>) {
 
 async fn start(node: &Arc<Node>, subsystems: &[Arc<dyn Subsystem>], term: u64) -> Result<Leading> {
     let started = tokio::time::Instant::now();
-    let consensus = node.consensus();
+    let (consensus, timeout) = (node.consensus(), node.settings().propose_timeout);
+    consensus.wait_writable(term, timeout).await?;
     // Once applied here, so are all entries of earlier leaders. It has no time: this machine's clock may be wrong.
     let mut begin = vec![Command::BeginEpoch(pb::BeginEpoch {
         term,
@@ -92,10 +93,7 @@ async fn start(node: &Arc<Node>, subsystems: &[Arc<dyn Subsystem>], term: u64) -
         .into_iter()
         .map(|command| fenced(term, Ts::ZERO, command));
     consensus
-        .propose(
-            encode_entry(begin.collect()),
-            node.settings().propose_timeout,
-        )
+        .propose(encode_entry(begin.collect()), timeout)
         .await?;
     let epoch = Epoch::open(node, term).await?;
     epoch.check_lease()?;

@@ -134,6 +134,11 @@ impl Proposer {
         }
     }
 
+    /// See [`Consensus::quorum_distance`].
+    pub(crate) fn quorum_distance(&self) -> Option<Duration> {
+        self.consensus.quorum_distance()
+    }
+
     /// How long log entries take.
     pub fn times(&self) -> &ProposeTimes {
         &self.times

@@ -225,6 +225,28 @@ impl Consensus {
         ConsensusError::NotLeader { hint }
     }
 
+    /// Waits until a new leader can [`propose`](Self::propose): openraft rejects proposals until a quorum has
+    /// acknowledged the first entry of the term. Also returns when `term` is over.
+    ///
+    /// # Errors
+    /// `NotReady`: no quorum responded in time, or this replica has stopped.
+    pub async fn wait_writable(&self, term: u64, timeout: Duration) -> Result<()> {
+        let wait = self.raft.wait(Some(timeout));
+        let writable = pin!(wait.metrics(
+            |metrics| {
+                let mut voters = metrics.membership_config.membership().voter_ids();
+                metrics.last_quorum_acked.is_some()
+                    || voters.all(|id| id == metrics.id)
+                    || metrics.state != ServerState::Leader
+                    || metrics.vote.leader_id.term() > term
+            },
+            "the first acknowledgement of the term",
+        ));
+        let waited = self.with_quorum(timeout, writable).await;
+        let waited = waited.and_then(|waited| waited.map_err(|error| error.to_string()));
+        waited.map(drop).map_err(ConsensusError::NotReady)
+    }
+
     /// Puts an entry into the log and waits until it is applied here.
     ///
     /// # Errors

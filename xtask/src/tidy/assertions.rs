@@ -5,17 +5,23 @@ use super::{Finding, Tree};
 pub(super) fn check(tree: &Tree, findings: &mut Vec<Finding>) {
     let manifest = tree.text("Cargo.toml").unwrap_or_default();
     for path in tree.paths().filter(|path| path.ends_with(".rs")) {
-        let Some((name, _)) = path.strip_prefix("crates/").and_then(|it| it.split_once('/')) else {
+        let Some((name, _)) = path
+            .strip_prefix("crates/")
+            .and_then(|it| it.split_once('/'))
+        else {
             continue;
         };
         let is_enabled = |line: &str| {
-            line.starts_with(&format!("quorate-{name} = ")) && line.contains("debug-assertions = true")
+            line.starts_with(&format!("quorate-{name} = "))
+                && line.contains("debug-assertions = true")
         };
         let mut lines = tree.text(path).unwrap_or_default().lines();
         if let Some(at) = lines.position(|line| line.trim_start().starts_with("debug_assert"))
             && !manifest.lines().any(is_enabled)
         {
-            let what = format!("enable debug-assertions for quorate-{name} in [profile.dev.package] of Cargo.toml");
+            let what = format!(
+                "enable debug-assertions for quorate-{name} in [profile.dev.package] of Cargo.toml"
+            );
             findings.push(Finding::new(path, at + 1, what));
         }
     }

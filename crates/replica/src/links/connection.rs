@@ -239,7 +239,7 @@ impl Keeper {
                     if let Some(next) = due.get_mut(&socket) {
                         *next = Instant::now() + match problem.is_rejection {
                             true => RETRY_REJECTED,
-                            false => (since.elapsed() / 4).clamp(RETRY_MIN, RETRY_MAX),
+                            false => (since.elapsed() / 16).clamp(RETRY_MIN, RETRY_MAX),
                         };
                     }
                     if let Some(lookup) = &resolution.borrow().problem {

@@ -146,7 +146,7 @@ async fn nobody_waits_for_a_leader_for_ever() {
     let answer = port.call(request(PUT), |_| Some(unled())).await;
     let told = format!("{PUT}: an election is under way");
     assert_eq!(refusal(&answer), (GrpcCode::Unavailable, told.clone()));
-    assert!(began.elapsed() <= PATIENCE + PAUSE);
+    assert!(began.elapsed() <= PATIENCE + retry_pause(began));
 
     // A port that closes ends the wait, too.
     let began = Instant::now();

@@ -125,7 +125,15 @@ async fn follow(client: &Client, id: MemberId, watcher: &mut Watcher, time: Dura
             message = messages.next() => message,
         };
         tokio::time::sleep(world.pipeline_transit()).await;
-        if !world.pass(there, here, resets, "watched").await {
+        if !world
+            .pass(
+                there,
+                here,
+                || world.resets(there, here) != resets,
+                "watched",
+            )
+            .await
+        {
             return;
         }
         let message = message.map(|told| told.map(WatchAnswer::into_response));

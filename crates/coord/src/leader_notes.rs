@@ -100,10 +100,9 @@ impl LeaderNotes {
     /// `NotLeader`: another replica must answer.
     pub(crate) fn nodes(&self) -> Result<NodeNotes> {
         let told = |scope: &Arc<Scope>| {
-            (
-                scope.leases.lock().clone(),
-                scope.unreachable.lock().clone(),
-            )
+            // One lock at a time: `Scope::live_nodes` takes them in the other order.
+            let leases = scope.leases.lock().clone();
+            (leases, scope.unreachable.lock().clone())
         };
         Ok(self.scope()?.map(told).unwrap_or_default())
     }

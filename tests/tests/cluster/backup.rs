@@ -10,8 +10,8 @@ use serde_json::Value;
 use crate::milvus_mode::{Milvus, ROOT_PATH, has_nodes, serving};
 
 /// Tables that a restored cluster starts anew: its windows of ids and timestamps, the data nodes, the owners of
-/// channels, the pause of garbage collection, and the revision behind etcd's API. What happened there is told, too.
-const RENEWED: [&str; 8] = [
+/// channels, the pause of garbage collection, the revision of the etcd API, its history, and its members.
+const RENEWED: [&str; 9] = [
     "audit trail",
     "windows",
     "channels",
@@ -20,6 +20,7 @@ const RENEWED: [&str; 8] = [
     "etcd store",
     "events",
     "replicas",
+    "members",
 ];
 
 fn sample() -> String {

@@ -53,19 +53,25 @@ fn changes(key: &'static str) -> [Change; 3] {
     [Change::Put(put), Change::Delete(delete), Change::Txn(txn)]
 }
 
-/// Both client ports of the leader.
+/// The etcd port and the peer port of the leader.
 struct Leader {
     etcd: Channel,
-    clients: Channel,
+    peers: Channel,
+    route: String,
 }
 
 impl Leader {
     async fn of(cluster: &Cluster) -> Self {
         let leader = cluster.leader().await;
-        let address = format!("http://{}", cluster.etcd_endpoints()[leader]);
+        let status = until("the leader responds", async || cluster.status(leader).await).await;
+        let channel = |address: String| {
+            let endpoint = Endpoint::from_shared(format!("http://{address}"));
+            endpoint.unwrap().connect_lazy()
+        };
         Self {
-            etcd: Endpoint::from_shared(address).unwrap().connect_lazy(),
-            clients: cluster.plain(leader).await,
+            etcd: channel(cluster.etcd_endpoints()[leader].to_string()),
+            peers: channel(cluster.ports(leader).peer.to_string()),
+            route: format!("{}/2/{}", status.cluster_id, status.node_id),
         }
     }
 
@@ -111,8 +117,13 @@ impl Leader {
             headers: headers.collect(),
             body: Bytes::from([&[0][..], &length, &message].concat()),
         }];
-        let mut relay = RelayClient::new(self.clients.clone());
-        let sent = relay.forward(tokio_stream::iter([ForwardedCalls { calls }]));
+        let mut request = Request::new(tokio_stream::iter([ForwardedCalls { calls }]));
+        let route = self.route.parse().unwrap();
+        request
+            .metadata_mut()
+            .insert(quorate_rpc::headers::ROUTE, route);
+        let mut relay = RelayClient::new(self.peers.clone());
+        let sent = relay.forward(request);
         let received = sent.await?.into_inner().message().await?;
         let answer = received.unwrap().answers.remove(0);
         let fields = answer.headers.into_iter().chain(answer.trailers);

@@ -147,6 +147,9 @@ impl Consensus {
             false
         } else if request.last_log_id < last {
             // The candidate needs this replica, as the next leader or as the one that it no longer hears.
+            if request.vote.leader_id.node_id() == vote.leader_id.node_id() {
+                state.timer.give_up();
+            }
             state.timer.hurry(now);
             self.election.wake.notify_one();
             self.heartbeats.send_now();
@@ -175,7 +178,17 @@ impl Consensus {
             state.observe(request.vote);
             state.timer.reset(Instant::now());
         }
-        self.store_vote(request).await
+        let own_candidacy = Vote::new(request.vote.leader_id.term(), self.node_id());
+        let response = self.store_vote(request).await?;
+        if response.vote == own_candidacy {
+            let mut state = self.election.state.lock();
+            let timing = state.timing;
+            // Now, so that the next tick does not take this vote for news and restart the timer.
+            state.observe(own_candidacy);
+            state.timer.note_split_vote(Instant::now(), &timing);
+            self.election.wake.notify_one();
+        }
+        Ok(response)
     }
 
     /// Lets openraft decide on a vote, by term and log alone: the flag disables its vote lease.

@@ -27,7 +27,7 @@ pub(super) struct Awaited {
 /// A follower's election timer.
 #[derive(Debug)]
 pub(super) struct ElectionTimer {
-    /// When the awaited member was last heard from; `None`: not since the start.
+    /// When the awaited member was last heard from; `None`: not since the start, or it is no longer awaited.
     heard: Option<Instant>,
     /// The same, moved forward by the time in which this process did not run.
     silent_since: Instant,
@@ -137,6 +137,18 @@ impl ElectionTimer {
         self.jitter = 0.0;
     }
 
+    /// Stops waiting for the awaited member, which cannot be expected to lead: the timeout would only add delay.
+    pub(super) fn give_up(&mut self) {
+        self.heard = None;
+    }
+
+    /// Gives up this replica's own election, because another candidate has the same term. A third member may still
+    /// decide it, so the next pre-vote waits a little.
+    pub(super) fn note_split_vote(&mut self, now: Instant, timing: &Timing) {
+        self.give_up();
+        self.not_before = now + election_time(timing).mul_f64(1.0 + self.jitter);
+    }
+
     /// Decides on the pre-vote of a candidate whose log is sufficient. Followers learn of a dead leader at the same
     /// moment, and would split the vote, so one gives way: this replica, unless it `wins_tie` and campaigns already.
     pub(super) fn grant(&mut self, now: Instant, timing: &Timing, wins_tie: bool) -> bool {
@@ -213,6 +225,21 @@ mod tests {
         assert_eq!(timeouts(candidate(1)), (200, 300));
         assert_eq!(timeouts(candidate(2)), (400, 600));
         assert_eq!(timeouts(candidate(70)), (1600, 2400));
+    }
+
+    #[test]
+    fn a_split_vote_is_repeated_without_waiting_for_the_timeout() {
+        let (mut timer, start) = following(0.0);
+        let own = Awaited {
+            leads: false,
+            terms_without_leader: 1,
+            ..UNREACHABLE
+        };
+        timer.begin_election(start, 0.5);
+        timer.note_split_vote(start, &timing());
+        assert!(timer.is_lost(start, &timing(), &own));
+        let due = (0..).find(|at| timer.begin_round(start + ms(*at), &timing(), &own));
+        assert_eq!(due, Some(75));
     }
 
     #[test]

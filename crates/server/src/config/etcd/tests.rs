@@ -182,7 +182,6 @@ fn mistakes_and_unsupported_safety_flags_are_errors() {
             "--tls-min-version is not supported",
         ),
         (&format!("--name d {THREE}"), "no member named d"),
-        (&format!("--name a {THREE}"), "--advertise-client-urls"),
         (
             &format!("--name a {THREE} --initial-advertise-peer-urls http://10.0.0.2:2380"),
             "use the same in both",

@@ -237,7 +237,6 @@ impl Consensus {
                 let mut voters = metrics.membership_config.membership().voter_ids();
                 metrics.last_quorum_acked.is_some()
                     || voters.all(|id| id == metrics.id)
-                    || metrics.state != ServerState::Leader
                     || metrics.vote.leader_id.term() > term
             },
             "the first acknowledgement of the term",

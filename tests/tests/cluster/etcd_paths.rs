@@ -106,6 +106,7 @@ impl Leader {
             Change::Txn(txn) => ("Txn", txn.encode_to_vec()),
         };
         headers.insert(quorate_rpc::headers::FORWARDED, "1".into());
+        headers.insert(quorate_rpc::headers::CALLER, "127.0.0.1:50000".into());
         let headers = headers.into_iter().map(|(name, value)| ForwardedHeader {
             name: name.into(),
             value: value.into(),

@@ -86,10 +86,14 @@ impl Consensus {
         // openraft publishes its first metrics a moment later, and the tasks below read the vote and members there.
         let started = raft.with_raft_state(|state| *state.vote_ref()).await;
         let vote = started.map_err(|fatal| StartError::Stopped(fatal.to_string()))?;
-        raft.wait(Some(START_TIMEOUT))
+        // A former leader's vote is committed on disk and in the metrics, but not in openraft's memory. The election
+        // timer starts with the committed one, or it would take that for news of a leader.
+        let vote = raft
+            .wait(Some(START_TIMEOUT))
             .metrics(|metrics| metrics.vote >= vote, "the first metrics")
             .await
-            .map_err(|error| StartError::Stopped(error.to_string()))?;
+            .map_err(|error| StartError::Stopped(error.to_string()))?
+            .vote;
         let consensus = Self {
             raft: Opaque::new(raft),
             store: Opaque::new(store),

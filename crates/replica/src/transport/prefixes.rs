@@ -2,8 +2,8 @@
 //!
 //! openraft finds it by bisection, with a round trip and up to 256 entries for each step, and commits nothing
 //! meanwhile. A granted vote already names the voter's last entry. If that is of the same term as the candidate's last
-//! entry, the voter's log is a prefix of the candidate's (Log Matching, Raft paper §5.3), and it was synced before the
-//! vote. Probes within that prefix need not be sent.
+//! entry, the voter's log is a prefix of the candidate's (Log Matching, Raft dissertation §3.5), and it was synced
+//! before the vote. Probes within that prefix need not be sent.
 
 use std::collections::BTreeMap;
 

@@ -39,7 +39,7 @@ pub(crate) async fn find_lost_entries(
     links: &GrpcLinks,
     log: &LogMonitor,
 ) -> Option<String> {
-    let asked = links.peers().into_values().map(async |peer| {
+    let asked = links.peers().into_values().map(|peer| async move {
         let asking = async {
             peer.first_link(START_TIMEOUT)
                 .await?

@@ -10,6 +10,9 @@ pub const ROUND_TRIP_MAX: Duration = Duration::from_millis(500);
 const ELECTION_ROUND_TRIPS: u32 = 5;
 /// With fewer round trips than this, a little jitter causes an election.
 const ELECTION_ROUND_TRIPS_MIN: u32 = 3;
+/// Even if it is set, the longest election timeout is at least this many round trips. Otherwise the leader's lease would
+/// expire before it is acknowledged, and no replica could serve, not even to report the cause.
+const LEASE_ROUND_TRIPS: u32 = 4;
 /// How long the other replica may take to accept a stream of appends, or to grant a vote. Both can wait for its disk.
 const RPC_TIMEOUT_MS: u64 = 10_000;
 /// A hundred years: openraft's leases never expire.
@@ -85,7 +88,10 @@ impl RaftConfig {
             round_trip,
             heartbeat: self.heartbeat,
             election_min: self.election_min.max(needed),
-            election_max: self.election_max.max(needed * 2),
+            election_max: self
+                .election_max
+                .max(needed * 2)
+                .max(round_trip * LEASE_ROUND_TRIPS),
             slow_peer_timeout: self.slow_peer_timeout,
         }
     }
@@ -168,6 +174,8 @@ mod tests {
             ..RaftConfig::default()
         };
         assert_eq!(config.timing(ms(200)).election_min, ms(200));
+        assert_eq!(config.timing(ms(100)).election_max, ms(400));
+        assert!(config.timing(ms(400)).lease() > ms(800));
         assert_eq!(config.too_slow(ms(60)), None);
         let advice = config.too_slow(ms(103)).unwrap_or_default();
         assert!(advice.contains("to 600ms"), "{advice}");

@@ -424,6 +424,10 @@ impl NetStreamAppend<TypeConfig> for RaftConnection {
             let input =
                 futures::stream::iter([Some(first), second.flatten()].into_iter().flatten())
                     .chain(input);
+            // The link polls the requests in a task of its own, which can outlive the responses. By then, openraft may
+            // have purged their entries, or be reading them for the next stream.
+            let (session, session_ended) = tokio::sync::oneshot::channel::<()>();
+            let input = input.take_until(session_ended);
             let broken = Broken::default();
             let found = broken.clone();
             let reached = Arc::new(AtomicU64::new(0));
@@ -467,10 +471,10 @@ impl NetStreamAppend<TypeConfig> for RaftConnection {
                 Ok(answer)
             });
             // End with an error: after a normal end openraft would send the same requests again.
-            let ended =
-                futures::stream::once(
-                    async move { broken.get().map(|reason| Err(broken_off(reason))) },
-                );
+            let ended = futures::stream::once(async move {
+                drop(session);
+                broken.get().map(|reason| Err(broken_off(reason)))
+            });
             let ended = ended.filter_map(std::future::ready);
             Ok(answers.chain(ended).boxed())
         })

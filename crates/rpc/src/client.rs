@@ -323,6 +323,8 @@ impl Client {
         if known.is_empty() {
             return Err(ConnectError::NoAddress);
         }
+        // The first use decodes the protocol's descriptors, which must not count against a request's deadline.
+        Call::all();
         Ok(Self {
             shared: Opaque::new(Shared {
                 targets: Mutex::new(ClientTargets::new(known.clone())),

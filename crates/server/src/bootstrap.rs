@@ -31,6 +31,8 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 const JOIN_TIMEOUT: Duration = Duration::from_secs(20);
 /// Pause between two attempts to join.
 const JOIN_PAUSE: Duration = Duration::from_millis(200);
+/// A starting replica opens its peer port after its client port, for which scripts wait, and gets this long to do so.
+const START_TIME: Duration = Duration::from_secs(2);
 /// How long the first election may take.
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -162,11 +164,18 @@ fn check(members: &[Replica], own_peer: &str) -> Result<usize, Status> {
 
 /// Makes sure that all members answer and are free, before any is changed. Returns the feature level they share.
 async fn greet(host: &Host, members: &[Replica], own: usize) -> Result<u32, Status> {
-    let mut level = feature::SUPPORTED;
+    let (mut level, began) = (feature::SUPPORTED, Instant::now());
     for (_, member) in members.iter().enumerate().filter(|(at, _)| *at != own) {
-        let hello = peer::hello(&member.peer_address, host.options(), CALL_TIMEOUT)
-            .await
-            .map_err(|status| at_member(&member.peer_address, &status))?;
+        let hello = loop {
+            match peer::hello(&member.peer_address, host.options(), CALL_TIMEOUT).await {
+                Err(status)
+                    if status.code() == Code::Unavailable && began.elapsed() < START_TIME =>
+                {
+                    tokio::time::sleep(JOIN_PAUSE).await;
+                }
+                hello => break hello.map_err(|status| at_member(&member.peer_address, &status))?,
+            }
+        };
         if !hello.cluster_id.is_empty() {
             return Err(Status::failed_precondition(format!(
                 "the replica at {} is already a member of cluster {}",

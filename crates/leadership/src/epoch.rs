@@ -49,6 +49,7 @@ impl Epoch {
             let state = node.state();
             (state.now(), state.clock_bound().max(state.now()))
         };
+        restore::wait_for_member_clocks(node).await;
         let jump = after_restore(&node.state(), node.clocks().wall_clocks());
         if let Some(jump) = jump {
             bound = Ts(jump.at);

@@ -50,6 +50,19 @@ impl Counter {
     }
 }
 
+/// The election can finish before the replicas have exchanged their clocks. Without a majority's time, timestamps and
+/// IDs would start at the time of the backup, and repeat those that the old cluster allocated later.
+pub(crate) async fn wait_for_member_clocks(node: &Node) {
+    let deadline = tokio::time::Instant::now() + WAIT_MAX;
+    let is_pending = node.state().pending_restore().is_some();
+    while is_pending
+        && node.clocks().wall_clocks().reached_ms.is_none()
+        && tokio::time::Instant::now() < deadline
+    {
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+}
+
 /// Waits until the wall clock has reached `bound`, the time of the restored state. Otherwise all clusters that are
 /// restored right after one backup would start at that time, and allocate the same numbers.
 pub(crate) async fn wait_for_wall_clock(node: &Node, bound: Ts) {

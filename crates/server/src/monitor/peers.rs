@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use quorate_raft_store::{MemberId, StateMark};
+use quorate_replica::transport::MemberLinks;
 use quorate_rpc::proto::quorate::peer::{self, HealthResponse};
 use tokio::time::Instant;
 
@@ -46,9 +47,22 @@ pub(super) async fn watch(replica: &Replica) -> Infallible {
     let consensus = replica.coordinator().consensus();
     let mut tick = tokio::time::interval(INTERVAL);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    let mut connected = 0;
+    let mut changes = replica.links().changes();
     loop {
-        tick.tick().await;
+        let is_due = tokio::select! {
+            _ = tick.tick() => true,
+            Ok(()) = changes.changed() => false,
+        };
         let links = replica.links().peers();
+        // A new connection can complete a quorum, whose leader needs the members' clocks at once.
+        let before = std::mem::replace(
+            &mut connected,
+            links.values().filter(|it| it.link().is_ok()).count(),
+        );
+        if !is_due && connected <= before {
+            continue;
+        }
         let applied = replica.coordinator().applied_index();
         let asked = links.iter().map(async |(id, peer)| {
             let answer = async { peer.first_link(TIMEOUT).await?.health(TIMEOUT).await };

@@ -29,6 +29,7 @@ const FILES: &[&str] = &[
     "quorate/doctor/v1/doctor.proto",
     "quorate/peer/v1/peer.proto",
     "quorate/peer/v1/relay.proto",
+    "quorate/sidecar/v1/sidecar.proto",
     "etcd/kv.proto",
     "etcd/rpc.proto",
     "etcd/lock.proto",

@@ -7,7 +7,6 @@
 mod calls;
 mod data_node;
 mod raw;
-mod relay;
 
 use std::net::Ipv4Addr;
 use std::ops::{Deref, DerefMut};
@@ -23,9 +22,8 @@ use tonic::transport::{Channel, Endpoint};
 
 pub use calls::{curl, http_at, http_sent, small_schema};
 pub use data_node::FakeDataNode;
-pub use quorate_local_cluster::cluster::{Options, Ports, Process, Signal, server_args};
+pub use quorate_local_cluster::cluster::{Options, Ports, Process, Relay, Signal, server_args};
 pub use raw::{call_raw, is_answered};
-pub use relay::Relay;
 
 /// The limit of every wait.
 pub const PATIENCE: Duration = Duration::from_secs(120);

@@ -94,6 +94,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "quorate-runtime",
         ],
     ),
+    ("quorate-sidecar", &["quorate-rpc", "quorate-runtime"]),
     ("quorate-binlog", &["quorate-objects", "quorate-rpc"]),
     ("quorate-index", &["quorate-binlog", "quorate-objects"]),
     (
@@ -137,6 +138,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "quorate-rpc",
             "quorate-runtime",
             "quorate-server",
+            "quorate-sidecar",
         ],
     ),
     // The same holds for this crate, whose command line is built like that of the binary. What it measures of a node or

@@ -42,10 +42,18 @@ pub struct Settings {
 
 impl Settings {
     /// Where Milvus reaches this replica, which has this client address.
-    pub(crate) fn datacoord_address(&self, client_addr: &str) -> String {
+    pub fn datacoord_address(&self, client_addr: &str) -> String {
         match (self.datacoord_port, client_addr.rsplit_once(':')) {
             (Some(port), Some((host, _))) => format!("{host}:{port}"),
             _ => client_addr.to_owned(),
+        }
+    }
+
+    /// The address in the DataCoord's session while this replica leads.
+    pub(crate) fn session_address(&self, client_addr: &str) -> String {
+        match self.mode.milvus().map(|milvus| &milvus.datacoord_address) {
+            Some(address) if !address.is_empty() => address.clone(),
+            _ => self.datacoord_address(client_addr),
         }
     }
 

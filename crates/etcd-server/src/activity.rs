@@ -7,7 +7,6 @@ mod writers;
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use parking_lot::Mutex;
 use quorate_meta::byte_text::escape;
@@ -20,6 +19,7 @@ use lease_clients::LeaseClients;
 use watchers::Streams;
 use writers::WriteCounts;
 
+pub use lease_clients::LeaseHolder;
 pub(crate) use watchers::StreamStatus;
 pub use writers::first_written;
 
@@ -50,7 +50,7 @@ impl Activity {
     }
 
     /// Records that a client was granted a lease, or has renewed it.
-    pub fn note_lease(&self, id: i64, client: Arc<str>) {
+    pub fn note_lease(&self, id: i64, client: LeaseHolder) {
         self.lease_clients.lock().note(id, client, Instant::now());
     }
 }
@@ -95,7 +95,11 @@ impl EtcdServer {
             let (client, at) = known.get(lease_id)?;
             Some(LeaseClient {
                 lease_id,
-                client: client.to_string(),
+                client: client.name.to_string(),
+                direct_ip: client
+                    .direct_ip
+                    .map(|ip| ip.to_string())
+                    .unwrap_or_default(),
                 age_ms: u64::try_from((now - *at).as_millis()).unwrap_or(u64::MAX),
             })
         };

@@ -22,7 +22,7 @@ mod snapshot;
 mod txn;
 mod watch;
 
-pub use activity::{Activity, first_written, merge_activity};
+pub use activity::{Activity, LeaseHolder, first_written, merge_activity};
 pub use command::change_as_leader;
 pub use error::{EtcdError, EtcdResult, client_status, no_leader, permission_denied};
 pub use import::IMPORTS_MAX;

@@ -11,6 +11,7 @@ mod layout;
 mod options;
 mod process;
 mod ready;
+mod relay;
 
 use std::fs::File;
 use std::net::{IpAddr, SocketAddr};
@@ -31,6 +32,7 @@ pub use layout::{Ports, own_address};
 pub use options::Options;
 pub(crate) use process::forget_variables;
 pub use process::{Process, Spec};
+pub use relay::Relay;
 
 /// How long all processes of a kind may take to end after SIGTERM.
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);

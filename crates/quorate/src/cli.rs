@@ -125,6 +125,8 @@ pub(crate) enum Command {
     /// Run a replica from etcd's flags, variables or configuration file
     #[command(disable_help_flag = true, disable_version_flag = true)]
     Etcd(cmd::etcd::Args),
+    /// Run a proxy beside Milvus that moves its connections away from a lost replica
+    Sidecar(cmd::sidecar::Args),
     /// Check, show and reload replica settings
     #[command(subcommand)]
     Config(cmd::config::Command),
@@ -165,6 +167,11 @@ impl Command {
     /// Whether this process is a replica.
     pub(crate) fn is_replica(&self) -> bool {
         matches!(self, Self::Server(_) | Self::Etcd(_))
+    }
+
+    /// Whether this process is a sidecar.
+    pub(crate) fn is_sidecar(&self) -> bool {
+        matches!(self, Self::Sidecar(_))
     }
 
     /// The log level that applies without `QUORATE_LOG`; `None`: the command logs nothing.
@@ -220,7 +227,7 @@ impl Command {
         if matches!(self, Self::Datanode(_)) {
             return true;
         }
-        self.is_replica()
+        self.is_replica() || self.is_sidecar()
     }
 
     pub(crate) async fn run(
@@ -271,6 +278,7 @@ impl Command {
             Self::Delete(args) => cmd::delete::run(context, args).await,
             Self::Server(args) => cmd::server::run(args, &variables(), release).await,
             Self::Etcd(args) => cmd::etcd::run(args, &variables(), release).await,
+            Self::Sidecar(args) => cmd::sidecar::run(context, args).await,
             Self::Config(command) => cmd::config::run(context, command, &variables()).await,
             #[cfg(feature = "reference")]
             Self::Datanode(args) => cmd::datanode::run(context, args).await,

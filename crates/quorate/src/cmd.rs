@@ -53,6 +53,7 @@ pub(crate) mod search;
 pub(crate) mod segments;
 pub(crate) mod server;
 pub(crate) mod shell;
+pub(crate) mod sidecar;
 pub(crate) mod snapshot;
 pub(crate) mod status;
 #[cfg(feature = "reference")]

@@ -50,7 +50,7 @@ pub fn main(commit: Option<&'static str>) -> ExitCode {
         return watchdog::run();
     }
     let args = cli::parse(&words, release);
-    let restarted = match args.command.is_replica() {
+    let restarted = match args.command.is_replica() || args.command.is_sidecar() {
         true => allocators::restart_with_settings(&words),
         false => Ok(()),
     };
@@ -58,7 +58,7 @@ pub fn main(commit: Option<&'static str>) -> ExitCode {
         return error.report();
     }
     if let Err(error) = restarted {
-        tracing::warn!(%error, "this replica may use much more memory; see Memory in docs/resources.md");
+        tracing::warn!(%error, "this process may use much more memory; see Memory in docs/resources.md");
     }
     if args.command.runs_at_low_priority() {
         // The threads of the runtime inherit the priority of this one.
@@ -67,6 +67,8 @@ pub fn main(commit: Option<&'static str>) -> ExitCode {
     let threads = if args.command.is_replica() {
         // A replica has other threads for calls.
         Some(threads::for_raft())
+    } else if args.command.is_sidecar() {
+        Some(1)
     } else {
         threads_for_calls()
     };

@@ -20,6 +20,7 @@ struct Shared {
     watches: WatchShare,
     streams: AtomicUsize,
     hung_up: AtomicBool,
+    is_from_sidecar: AtomicBool,
     connection: AtomicWaker,
     /// Where the connection is to be served, if not where it was accepted.
     runtime: OnceLock<Handle>,
@@ -44,6 +45,17 @@ impl ConnectionHandle {
     /// Whether the connection may stay: it has a seat, or seats are not counted.
     pub fn is_settled(&self) -> bool {
         self.seat().is_none_or(ConnectionSlot::is_settled)
+    }
+
+    /// Whether the client connected through `quorate sidecar`.
+    pub fn is_from_sidecar(&self) -> bool {
+        self.0.is_from_sidecar.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_from_sidecar(&self, is_from_sidecar: bool) {
+        self.0
+            .is_from_sidecar
+            .store(is_from_sidecar, Ordering::Relaxed);
     }
 
     /// Ends the connection, with all calls that came over it.

@@ -35,6 +35,7 @@ pub mod quorate {
     pub use super::generated::quorate::oracle::v1 as oracle;
     pub use super::generated::quorate::peer::v1 as peer;
     pub use super::generated::quorate::row::v1 as row;
+    pub use super::generated::quorate::sidecar::v1 as sidecar;
 }
 
 /// etcd's API: its services, and the messages of [`quorate_etcd::pb`].

@@ -131,6 +131,12 @@ impl ConnectionSlot {
         self.0.left.cancelled().await;
     }
 
+    /// How long the connection may stay before it has sent anything.
+    pub(crate) fn idle_limit(&self) -> Duration {
+        let is_guest = self.0.permit.lock().is_none();
+        if is_guest { GUEST_TIME } else { HELLO_TIMEOUT }
+    }
+
     pub(crate) fn is_settled(&self) -> bool {
         self.0.is_settled()
     }
@@ -170,8 +176,7 @@ pub(crate) struct SlotLease {
 
 impl SlotLease {
     pub(crate) fn new(place: ConnectionSlot) -> Self {
-        let is_guest = place.0.permit.lock().is_none();
-        let time = if is_guest { GUEST_TIME } else { HELLO_TIMEOUT };
+        let time = place.idle_limit();
         let left = place.0.left.clone().cancelled_owned();
         let end = async move {
             // It ends in either case.

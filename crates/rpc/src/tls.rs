@@ -5,6 +5,7 @@
 //!
 //! A data node serves with its client certificate. Its clients get the expected certificate name from the coordinator.
 
+mod accept;
 mod certificate;
 mod client;
 mod credentials;
@@ -24,11 +25,12 @@ use std::time::Duration;
 
 use crate::causes::causes_of;
 
+pub use accept::{incoming, incoming_clients, incoming_within};
 pub use certificate::Certificate;
 pub use client::ClientTls;
 pub use credentials::TlsCredentials;
 pub(crate) use credentials::{Mark, mark};
-pub use incoming::{Caller, OpenPort, ServerConnection, incoming, incoming_within};
+pub use incoming::{Caller, OpenPort, ServerConnection};
 pub use pem::read_pem;
 pub use server::ServerTls;
 pub use watch::watch;

@@ -6,7 +6,10 @@ use std::time::Duration;
 
 use quorate_coord::Coordinator;
 use quorate_coord::alarm::Alarm;
-use quorate_coord::milvus::doctor::{CHECKPOINT_LAG_MAX, Check, EXAMPLES_MAX, format_age};
+use quorate_coord::milvus::doctor::{
+    CHECKPOINT_LAG_MAX, Check, EXAMPLES_MAX, find_sessions, format_age,
+};
+use quorate_etcd::inspect::lease_text;
 use quorate_meta::Ts;
 use quorate_rpc::proto::quorate::admin::ReplicaState;
 use quorate_rpc::proto::quorate::doctor::{ExamineResponse, Finding};
@@ -102,6 +105,39 @@ fn checkpoints(coordinator: &Coordinator) -> Option<Finding> {
     (count > 0).then(|| Check::CheckpointBehind.finding(count, examples))
 }
 
+/// Milvus sessions that are renewed without a sidecar from Milvus's own address. Any other address may be a load
+/// balancer's.
+async fn direct_sessions(
+    host: &Host,
+    coordinator: &Coordinator,
+) -> Result<Option<Finding>, Status> {
+    let mut sessions = find_sessions(coordinator)
+        .await
+        .map_err(|error| error.to_grpc())?;
+    if sessions.is_empty() {
+        return Ok(None);
+    }
+    let clients = host
+        .lease_clients(sessions.iter().map(|it| it.lease).collect())
+        .await?;
+    sessions.retain(|session| {
+        let client = clients.get(&lease_text(session.lease));
+        client.is_some_and(|client| !session.host.is_empty() && client.direct_ip == session.host)
+    });
+    Ok(finding(
+        [
+            "milvus-without-sidecar",
+            WARNING,
+            "Milvus connects to the replicas directly, so it can lose its sessions when a replica's machine is lost",
+            "Run `quorate sidecar` beside each Milvus process; see sidecar.md in the manual",
+        ],
+        sessions
+            .iter()
+            .map(|it| format!("{} at {}", it.key, it.host))
+            .collect(),
+    ))
+}
+
 /// Checks the cluster as this replica sees it. Only operators learn of tokens.
 ///
 /// # Errors
@@ -167,6 +203,14 @@ pub(crate) async fn examine(host: &Host, for_operators: bool) -> Result<ExamineR
         ));
     }
     findings.extend(checkpoints(&coordinator));
+    if is_serving && replicas.len() > 1 {
+        match direct_sessions(host, &coordinator).await {
+            Ok(found) => findings.extend(found),
+            Err(status) => {
+                not_checked.push(format!("whether Milvus has sidecars: {}", status.message()))
+            }
+        }
+    }
     findings.sort_by_key(|it| it.severity != CRITICAL);
     if !is_serving {
         not_checked.push("cluster-wide alarms and the backup: only a leader knows them".to_owned());

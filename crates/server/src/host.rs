@@ -383,14 +383,17 @@ impl Host {
 
     /// The health of this replica, as all ports report it.
     pub(crate) fn health(&self) -> HealthReport {
-        let report = self.health_within();
+        let report = HealthReport {
+            alarms: monitor::alarms(self),
+            ..self.health_within()
+        };
         if report.is_ready() && !self.is_open() {
             return report.opening();
         }
         report
     }
 
-    /// The same, whether or not its ports admit clients yet.
+    /// The same without alarms, which need the state lock, and whether or not its ports admit clients yet.
     pub(crate) fn health_within(&self) -> HealthReport {
         let mut report = monitor::report(monitor::facts(self));
         if report.condition == Condition::WaitingForInit
@@ -417,7 +420,7 @@ impl Host {
     }
 
     /// Whether every port that is on lets clients in.
-    fn is_open(&self) -> bool {
+    pub(crate) fn is_open(&self) -> bool {
         self.config.listen_etcd.is_empty() || self.admits_etcd_clients.load(Ordering::Relaxed)
     }
 

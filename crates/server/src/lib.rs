@@ -5,6 +5,7 @@
 //! support the process that calls [`run`].
 
 mod access;
+mod activity;
 mod audit;
 mod bootstrap;
 mod browser;
@@ -43,6 +44,7 @@ mod retired;
 mod running_out;
 mod scrape;
 mod security;
+mod sidecar;
 mod stale;
 pub mod threads;
 pub mod watchdog;

@@ -18,7 +18,7 @@ use quorate_rpc::proto::quorate::keys::keys_server::KeysServer;
 use quorate_rpc::proto::quorate::meta::meta_server::MetaServer;
 use quorate_rpc::proto::quorate::node::nodes_server::NodesServer;
 use quorate_rpc::proto::quorate::oracle::oracle_server::OracleServer;
-use quorate_rpc::tls::{OpenPort, incoming_within};
+use quorate_rpc::tls::{OpenPort, incoming_clients};
 use quorate_rpc::{AdmissionLayer, BudgetLayer, CallBudget, JsonLayer, RelayLayer, serve_port};
 use quorate_runtime::tasks::{run_essential, run_restarting};
 use tokio::net::{TcpListener, TcpSocket};
@@ -43,6 +43,7 @@ use super::host::Host;
 use super::own_reads;
 use super::peer;
 use super::reply_stamp::StampLayer;
+use super::sidecar::SidecarPort;
 use super::stale::StaleLayer;
 use crate::config::Config;
 use crate::grpc::Services;
@@ -279,9 +280,21 @@ async fn serve_clients(
     };
     let budget = shared.budget;
     let tls = host.security().client_port.clone();
-    let callers = incoming_within(client, tls, "clients", shared.places.clone());
-    let components = datacoord
-        .map(|listener| incoming_within(listener, None, "Milvus components", shared.places));
+    let sidecars = Arc::new(SidecarPort {
+        host: host.clone(),
+        is_etcd_port: false,
+    });
+    let accept = |listener, tls, name| {
+        incoming_clients(
+            listener,
+            tls,
+            name,
+            shared.places.clone(),
+            Some(sidecars.clone()),
+        )
+    };
+    let callers = accept(client, tls, "clients");
+    let components = datacoord.map(|listener| accept(listener, None, "Milvus components"));
     let components = futures::stream::select_all(components)
         .map_ok(|caller| caller.at_open_port(OpenPort::DataCoord));
     let callers = futures::stream::select(callers, components);

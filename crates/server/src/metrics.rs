@@ -259,9 +259,11 @@ mod tests {
     /// The label by which metrics of single collections are known.
     const COLLECTION: &str = "collection";
 
-    /// The metrics of replicas and data nodes.
+    /// The metrics of replicas, data nodes and sidecars.
     fn published() -> impl Iterator<Item = &'static Declared> {
-        declared().chain(quorate_datanode::METRICS)
+        declared()
+            .chain(quorate_datanode::METRICS)
+            .chain(quorate_sidecar::METRICS)
     }
 
     /// The metrics that a text names, histograms without the endings of their series.
@@ -361,6 +363,7 @@ mod tests {
             ("\n## Cluster metrics\n", Publisher::Leader),
             (BY_COLLECTION, Publisher::Leader),
             ("\n## Data node metrics\n", Publisher::DataNode),
+            ("\n## Sidecar metrics\n", Publisher::Sidecar),
         ] {
             let of_table = published().filter(|it| {
                 it.metric.publisher == publisher

@@ -217,14 +217,6 @@ impl ReplicaHealth {
 
 /// What is known of this process at the moment, for [`report()`].
 pub(super) fn facts(host: &Host) -> Facts {
-    let mut alarms = host.alarms().on();
-    alarms.extend(panicked());
-    let certificates = host.security().warnings();
-    alarms.extend(
-        certificates
-            .into_iter()
-            .map(|text| (Alarm::Certificate, text)),
-    );
     let election = host.timing().election_max;
     let mut facts = Facts {
         stopping: host.is_stopping(),
@@ -238,7 +230,6 @@ pub(super) fn facts(host: &Host) -> Facts {
         caught_up: false,
         stalled: false,
         leader_problem: None,
-        alarms,
     };
     let Some(replica) = host.replica() else {
         return facts;
@@ -257,17 +248,31 @@ pub(super) fn facts(host: &Host) -> Facts {
     facts.caught_up = replica.is_caught_up();
     facts.stalled = replica.is_stalled();
     facts.leader_problem = replica.leader_problem();
-    facts.alarms.extend(of_stores(&replica));
-    facts.alarms.extend(replica.coordinator().scarcity_alarm());
-    facts.alarms.extend(replica.coordinator().speed_alarms());
-    facts.alarms.extend(replica.coordinator().clock_alarm());
-    facts.alarms.extend(replica.coordinator().backup_alarm());
+    facts
+}
+
+/// The alarms that are raised.
+pub(super) fn alarms(host: &Host) -> Vec<(Alarm, String)> {
+    let mut alarms = host.alarms().on();
+    alarms.extend(panicked());
+    let certificates = host.security().warnings();
+    alarms.extend(
+        certificates
+            .into_iter()
+            .map(|text| (Alarm::Certificate, text)),
+    );
+    let Some(replica) = host.replica() else {
+        return alarms;
+    };
+    alarms.extend(of_stores(&replica));
+    alarms.extend(replica.coordinator().scarcity_alarm());
+    alarms.extend(replica.coordinator().speed_alarms());
+    alarms.extend(replica.coordinator().clock_alarm());
+    alarms.extend(replica.coordinator().backup_alarm());
     let misplaced = replica.address_mismatch(host.config());
-    facts
-        .alarms
-        .extend(misplaced.map(|text| (Alarm::AddressChanged, text)));
-    facts.alarms.sort();
-    facts
+    alarms.extend(misplaced.map(|text| (Alarm::AddressChanged, text)));
+    alarms.sort();
+    alarms
 }
 
 /// Alarms about the disks, and about whose the object store is.

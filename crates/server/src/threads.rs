@@ -1,8 +1,9 @@
-//! The three Tokio runtimes of a replica (`docs/adr/0023-data-nodes-have-their-own-threads.md`).
+//! The Tokio runtimes of a replica (`docs/adr/0023-data-nodes-have-their-own-threads.md`).
 //!
 //! The runtime in which [`run`](super::run) is called serves Raft: openraft, the peer connections, the peer port and
 //! the health port. Client requests run in a second runtime, so a CPU-heavy request cannot delay Raft's heartbeats. The
-//! DataCoord's loops and the connections of data nodes run in a third, so writers do not queue behind them.
+//! DataCoord's loops and the connections of data nodes run in a third, so writers do not queue behind them. A fourth
+//! responds to the health checks of sidecars.
 
 use std::convert::Infallible;
 use std::io;
@@ -57,6 +58,7 @@ pub(super) struct Handles {
     pub(super) raft: Handle,
     pub(super) calls: Handle,
     pub(super) background: Handle,
+    pub(super) probes: Handle,
 }
 
 impl Handles {
@@ -96,6 +98,7 @@ async fn sample_delay(threads: &'static str) -> Infallible {
 pub(super) struct Runtimes {
     calls: OwnRuntime,
     background: OwnRuntime,
+    probes: OwnRuntime,
 }
 
 impl Runtimes {
@@ -104,6 +107,7 @@ impl Runtimes {
         Ok(Self {
             calls: OwnRuntime::start("calls", calls)?,
             background: OwnRuntime::start("background", Some(for_background()))?,
+            probes: OwnRuntime::start("probes", Some(1))?,
         })
     }
 
@@ -113,6 +117,7 @@ impl Runtimes {
             raft: Handle::current(),
             calls: self.calls.handle.clone(),
             background: self.background.handle.clone(),
+            probes: self.probes.handle.clone(),
         }
     }
 }

@@ -13,6 +13,7 @@ pub mod milvus;
 mod paced;
 pub mod scale;
 mod segments;
+pub mod sidecar;
 pub mod store;
 
 /// The value in the middle; 0 of none.

@@ -67,6 +67,7 @@ mod restore;
 mod scarcity;
 mod secured;
 mod settings;
+mod sidecar;
 mod snapshot;
 mod tellers;
 mod tombstones;

@@ -10,6 +10,7 @@ mod findings;
 mod recheck;
 mod roots;
 mod segments;
+mod sessions;
 mod survey;
 #[cfg(test)]
 mod tests;
@@ -34,6 +35,7 @@ pub use catalog::CHECKPOINT_LAG_MAX;
 pub use findings::{Check, EXAMPLES_MAX, counted, format_age};
 pub use quorate_etcd_server::{EtcdError, EtcdResult};
 pub use roots::{Roots, find_roots};
+pub use sessions::{Session, find_sessions};
 
 /// Segments read at a time.
 const PAGE: usize = 1999;

@@ -143,9 +143,7 @@ async fn serve(
     let Some((_, leader)) = coordinator.consensus().leader() else {
         return Ok(None);
     };
-    let address = coordinator
-        .settings()
-        .datacoord_address(&leader.client_addr);
+    let address = coordinator.settings().session_address(&leader.client_addr);
     match register(&milvus.keys, sessions, &address) {
         Registration::Current => {}
         Registration::Taken(address) => {

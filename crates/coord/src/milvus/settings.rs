@@ -20,6 +20,8 @@ pub enum Mode {
 pub struct MilvusConfig {
     /// Milvus's `etcd.rootPath`. Empty selects [`Mode::Standalone`].
     pub root_path: String,
+    /// The address in the DataCoord's session. Empty selects the leader's.
+    pub datacoord_address: String,
     /// Seconds that rows live in collections without a TTL of their own (`common.entityExpiration`).
     pub entity_expiration: Option<u64>,
     /// Only segments with a finished vector index are compacted (`dataCoord.compaction.indexBasedCompaction`).
@@ -49,6 +51,7 @@ impl Default for MilvusConfig {
     fn default() -> Self {
         Self {
             root_path: String::new(),
+            datacoord_address: String::new(),
             entity_expiration: None,
             index_based_compaction: true,
             min_indexed_rows: 1024,

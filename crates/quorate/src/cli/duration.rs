@@ -11,7 +11,6 @@ pub(crate) fn seconds(
 }
 
 /// A parser for a number of milliseconds within `range`. Fractions of a millisecond are rounded up.
-#[cfg(feature = "reference")]
 pub(crate) fn milliseconds(
     range: RangeInclusive<u64>,
 ) -> impl Fn(&str) -> Result<u64, String> + Clone + Send + Sync + 'static {

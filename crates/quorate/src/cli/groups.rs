@@ -7,7 +7,7 @@ const GROUPS: &[(&str, &[&str])] = &[
     ("Getting started", &["dev", "demo"]),
     (
         "Run servers",
-        &["server", "etcd", "datanode", "init", "config"],
+        &["server", "etcd", "sidecar", "datanode", "init", "config"],
     ),
     (
         "Manage the cluster",

@@ -24,6 +24,14 @@ fn idle(words: &[&str]) -> &'static [&'static str] {
             "token_file",
             "output",
         ],
+        ["sidecar"] => &[
+            "timeout",
+            "tls_ca",
+            "tls_cert",
+            "tls_key",
+            "token_file",
+            "output",
+        ],
         ["datanode"] => &["timeout", "output"],
         [
             "certs" | "inspect" | "dev" | "demo" | "bench" | "version",

@@ -97,6 +97,7 @@ const COMMANDS: &[(&str, &str, Option<i32>)] = &[
     ("delete", "--collection c --ids 1", Some(3)),
     ("server", "", None),
     ("etcd", "", None),
+    ("sidecar", "", None),
     ("config check", "", Some(0)),
     ("config show", "", Some(0)),
     ("config reload", "", Some(3)),

@@ -2,18 +2,17 @@
 
 use std::convert::Infallible;
 use std::io;
-use std::net::{SocketAddr, ToSocketAddrs};
+use std::net::SocketAddr;
 use std::time::Duration;
 
-use tokio::sync::{oneshot, watch};
+use quorate_rpc::dns::look_up;
+use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
 /// Time between two lookups while a member is not connected.
 const INTERVAL: Duration = Duration::from_millis(500);
 /// After this long without a response, DNS counts as down.
 const PATIENCE: Duration = Duration::from_secs(1);
-/// Addresses of one name that are tried.
-const SOCKETS_MAX: usize = 8;
 
 /// The outcome of the last lookup.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -59,19 +58,6 @@ pub(super) async fn resolve(
         }
         sleep(INTERVAL).await;
     }
-}
-
-/// The system resolver blocks until its own timeout. On a blocking thread of the runtime, that would delay shutdown.
-async fn look_up(address: String) -> io::Result<Vec<SocketAddr>> {
-    let (send, found) = oneshot::channel();
-    std::thread::Builder::new()
-        .name("dns".into())
-        .spawn(move || {
-            let sockets = address.to_socket_addrs();
-            // The member may be connected by now.
-            let _ = send.send(sockets.map(|sockets| sockets.take(SOCKETS_MAX).collect()));
-        })?;
-    found.await.map_err(io::Error::other)?
 }
 
 /// Whether a lookup failed with `EAI_AGAIN`. The standard library keeps only its text, from glibc or musl.

@@ -1,37 +1,24 @@
-//! Accepts connections, performs TLS handshakes, and identifies clients.
+//! An accepted connection, and the identity of its client.
 
 use std::io;
 use std::net::SocketAddr;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
-use std::time::Duration;
 
 use bytes::{Buf, Bytes};
-use futures::Stream;
 use quorate_http2::PREFACE;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
-use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::mpsc;
-use tokio::time::Instant;
+use tokio::net::TcpStream;
 use tokio_rustls::server::TlsStream;
-use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::either::Either;
 use tonic::transport::server::Connected;
 
+use super::PEER_NAME;
 use super::certificate::{common_name, is_peer};
-use super::server::ServerTls;
-use super::{HANDSHAKE_TIMEOUT, PEER_NAME};
 use crate::connection_handle::ConnectionHandle;
 use crate::fair_turn::FairTurn;
-use crate::slots::{ConnectionSlot, ConnectionSlots, SlotLease};
-
-/// Accepted connections that wait for the server.
-const READY_MAX: usize = 64;
-/// Pause after accepting failed, as it does when the process has no file descriptors left.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
-/// How often that is logged.
-const LOG_INTERVAL: Duration = Duration::from_secs(10);
+use crate::slots::{ConnectionSlot, SlotLease};
 
 /// Who is at the other end of a connection; among the extensions of each of its requests.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -101,7 +88,7 @@ impl std::fmt::Display for Caller {
     }
 }
 
-type Accepted = Either<TcpStream, Box<TlsStream<TcpStream>>>;
+pub(super) type Accepted = Either<TcpStream, Box<TlsStream<TcpStream>>>;
 
 /// An accepted connection, with or without TLS. All that can be written at a time is written together.
 pub struct ServerConnection {
@@ -121,7 +108,7 @@ pub struct ServerConnection {
 }
 
 impl ServerConnection {
-    fn new(stream: Accepted, place: ConnectionSlot, was_asked: bool) -> Self {
+    pub(super) fn new(stream: Accepted, place: ConnectionSlot, was_asked: bool) -> Self {
         Self {
             stream,
             begun: Bytes::new(),
@@ -237,116 +224,6 @@ impl Connected for ServerConnection {
             was_asked: self.was_asked,
             line: self.line.clone(),
         }
-    }
-}
-
-/// As [`incoming_within`], for a port that takes as many connections as come.
-pub fn incoming(
-    listener: TcpListener,
-    tls: Option<ServerTls>,
-    port: &'static str,
-) -> impl Stream<Item = io::Result<ServerConnection>> {
-    incoming_within(listener, tls, port, ConnectionSlots::new(usize::MAX, ""))
-}
-
-/// The connections to a listening socket, encrypted where `tls` is given. A handshake that fails or takes too long is
-/// logged, with who it was and why, and holds up nobody else; `port` names the socket there. `places` limits their
-/// number; a [`AdmissionLayer`](crate::AdmissionLayer) refuses the others.
-pub fn incoming_within(
-    listener: TcpListener,
-    tls: Option<ServerTls>,
-    port: &'static str,
-    places: ConnectionSlots,
-) -> impl Stream<Item = io::Result<ServerConnection>> {
-    let (ready, connections) = mpsc::channel(READY_MAX);
-    tokio::spawn(async move {
-        let accept = || accept(&listener, tls.clone(), port, &places, ready.clone());
-        quorate_runtime::tasks::run_restarting("accept", accept).await;
-    });
-    ReceiverStream::new(connections)
-}
-
-async fn accept(
-    listener: &TcpListener,
-    tls: Option<ServerTls>,
-    port: &'static str,
-    places: &ConnectionSlots,
-    ready: mpsc::Sender<io::Result<ServerConnection>>,
-) {
-    let mut complained = None;
-    loop {
-        let accepted = tokio::select! {
-            // The server has ended.
-            () = ready.closed() => return,
-            accepted = listener.accept() => accepted,
-        };
-        let (tcp, address) = match accepted {
-            Ok(accepted) => accepted,
-            Err(error) => {
-                if complained.is_none_or(|at: Instant| at.elapsed() >= LOG_INTERVAL) {
-                    tracing::warn!(%error, port, "cannot accept connections");
-                    complained = Some(Instant::now());
-                }
-                tokio::time::sleep(ACCEPT_PAUSE).await;
-                continue;
-            }
-        };
-        // Only for speed; the connection works without it.
-        let _ = tcp.set_nodelay(true);
-        let place = places.take();
-        let Some(tls) = tls.clone() else {
-            let connection = ServerConnection::new(Either::Left(tcp), place, false);
-            if ready.send(Ok(connection)).await.is_err() {
-                return;
-            }
-            continue;
-        };
-        let ready = ready.clone();
-        tokio::spawn(async move {
-            let Some(acceptor) = tls.acceptor().await else {
-                tracing::error!(port, "rejected a connection: no server certificate");
-                return;
-            };
-            let handshake = acceptor.accept(tcp);
-            let result = tokio::select! {
-                result = tokio::time::timeout(HANDSHAKE_TIMEOUT, handshake) => result,
-                () = place.wait_evicted() => return,
-            };
-            match result {
-                Ok(Ok(stream)) => {
-                    let stream = Either::Right(Box::new(stream));
-                    let connection = ServerConnection::new(stream, place, tls.asks_callers());
-                    // The server may have ended meanwhile.
-                    let _ = ready.send(Ok(connection)).await;
-                }
-                // Probes do this to find out whether anybody listens.
-                Ok(Err(error)) if error.kind() == io::ErrorKind::UnexpectedEof => {
-                    tracing::debug!(%address, port, "client disconnected before the handshake");
-                }
-                Ok(Err(error)) => {
-                    tracing::warn!(%address, port, "rejected a connection: {}", reason(&error));
-                }
-                Err(_) => {
-                    tracing::warn!(%address, port, "rejected a connection: no TLS handshake within {HANDSHAKE_TIMEOUT:?}");
-                }
-            }
-        });
-    }
-}
-
-/// Why a handshake failed, for the log of the side that was called.
-fn reason(error: &io::Error) -> String {
-    let text = error.to_string();
-    if text.contains("UnknownIssuer") || text.contains("BadSignature") {
-        format!("its certificate is signed by an unknown CA ({text})")
-    } else if text.contains("received fatal alert") {
-        format!("it does not accept this server's certificate ({text})")
-    } else if text.contains("sent no certificates") {
-        "it presented no certificate".to_owned()
-    } else if text.contains("corrupt message") {
-        "it does not speak TLS".to_owned()
-    } else {
-        text
     }
 }
 

@@ -34,6 +34,8 @@ pub enum Publisher {
     Leader,
     /// Every data node, each about itself.
     DataNode,
+    /// Every sidecar, each about itself.
+    Sidecar,
 }
 
 /// A label of a metric.

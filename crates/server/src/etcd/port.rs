@@ -15,7 +15,7 @@ use quorate_rpc::proto::etcd::lease_server::LeaseServer;
 use quorate_rpc::proto::etcd::lock::lock_server::LockServer;
 use quorate_rpc::proto::etcd::maintenance_server::MaintenanceServer;
 use quorate_rpc::proto::etcd::watch_server::WatchServer;
-use quorate_rpc::tls::{OpenPort, incoming_within};
+use quorate_rpc::tls::{OpenPort, incoming_clients};
 use quorate_rpc::{
     AdmissionLayer, BudgetLayer, Call, CallBudget, ConnectionSlots, ForwardLayer, StreamLayer,
     serve_port,
@@ -40,6 +40,7 @@ use crate::grpc::{LockServices, Services};
 use crate::host::Host;
 use crate::http;
 use crate::listen::{ClientService, taken_over};
+use crate::sidecar::SidecarPort;
 use crate::watchdog::Watchdog;
 
 /// Maximum of streams on one connection, for watches and for keeping leases alive. Libraries have a single connection
@@ -117,8 +118,19 @@ pub(crate) async fn serve(
         .merge(gateway::routes(host.clone()));
     let is_open = host.config().etcd_insecure;
     let tls = host.security().client_port.clone().filter(|_| !is_open);
-    let accept =
-        |listener| incoming_within(listener, tls.clone(), "etcd clients", shared.places.clone());
+    let sidecars = Arc::new(SidecarPort {
+        host: host.clone(),
+        is_etcd_port: true,
+    });
+    let accept = |listener| {
+        incoming_clients(
+            listener,
+            tls.clone(),
+            "etcd clients",
+            shared.places.clone(),
+            Some(sidecars.clone()),
+        )
+    };
     let callers = futures::stream::select_all(listeners.into_iter().map(accept));
     let admitting = door.clone();
     let callers = callers.filter_map(move |caller| {

@@ -9,8 +9,6 @@ mod maintenance;
 mod permission;
 mod small;
 
-use std::sync::Arc;
-
 use futures::stream::BoxStream;
 use futures::{FutureExt, Stream, StreamExt};
 use prost::Message;
@@ -18,7 +16,7 @@ use quorate_coord::service::trail_text;
 use quorate_etcd::api::request_op::Request as Operation;
 use quorate_etcd::api::{self, ResponseHeader};
 use quorate_etcd::{KeyBounds, NamesKeys, ReturnsKeys};
-use quorate_etcd_server::{EtcdResult, WatchAnswers, first_written};
+use quorate_etcd_server::{EtcdResult, LeaseHolder, WatchAnswers, first_written};
 use quorate_rpc::proto::etcd::kv_server::Kv;
 use quorate_rpc::proto::etcd::lease_server::Lease;
 use quorate_rpc::proto::etcd::watch_server::Watch;
@@ -135,7 +133,7 @@ impl Services {
         &self,
         request: Result<api::LeaseKeepAliveRequest, Status>,
         bounds: &KeyBounds,
-        client: Arc<str>,
+        client: LeaseHolder,
     ) -> Result<api::LeaseKeepAliveResponse, Status> {
         let request = request?;
         self.check_within(bounds, &request)?;
@@ -299,7 +297,11 @@ impl Lease for Services {
         &self,
         request: Request<api::LeaseGrantRequest>,
     ) -> Answer<api::LeaseGrantResponse> {
-        let client = self.client_of(&request).into();
+        // A follower may have forwarded this request, so its connection says nothing about the client.
+        let client = LeaseHolder {
+            name: self.client_of(&request).into(),
+            direct_ip: None,
+        };
         let granted = asked!(self, request, lease_grant)?;
         let coordinator = self.host.coordinator()?;
         coordinator
@@ -322,7 +324,14 @@ impl Lease for Services {
     ) -> Answer<Self::LeaseKeepAliveStream> {
         let services = self.clone();
         let bounds = self.bounds_of(&request)?;
-        let client: Arc<str> = self.client_of(&request).into();
+        let direct = request
+            .extensions()
+            .get::<Caller>()
+            .filter(|caller| !caller.line.is_from_sidecar());
+        let client = LeaseHolder {
+            name: self.client_of(&request).into(),
+            direct_ip: direct.and_then(|caller| Some(caller.address?.ip().to_canonical())),
+        };
         let answers = request.into_inner().map(move |request| {
             let (services, bounds, client) = (services.clone(), bounds.clone(), client.clone());
             async move { services.kept_alive(request, &bounds, client).await }

@@ -32,8 +32,6 @@ pub struct Facts {
     pub stalled: bool,
     /// Why it cannot send requests to the leader, although it hears from it.
     pub leader_problem: Option<String>,
-    /// The alarms that are on.
-    pub alarms: Vec<(Alarm, String)>,
 }
 
 /// Whether calls are served through a replica, and why not.
@@ -89,7 +87,7 @@ pub struct HealthReport {
     pub alarms: Vec<(Alarm, String)>,
 }
 
-/// Derives the health from the facts.
+/// Derives the health from the facts. The caller adds the alarms.
 pub fn report(facts: Facts) -> HealthReport {
     let quorum = facts.voters / 2 + 1;
     let is_served = facts.served_ago.is_some_and(|ago| ago <= facts.patience);
@@ -144,7 +142,7 @@ pub fn report(facts: Facts) -> HealthReport {
         condition,
         reason,
         has_leader: facts.formed && is_served,
-        alarms: facts.alarms,
+        alarms: Vec::new(),
     }
 }
 
@@ -199,7 +197,6 @@ mod tests {
             caught_up: true,
             stalled: false,
             leader_problem: None,
-            alarms: Vec::new(),
         }
     }
 
@@ -264,9 +261,8 @@ mod tests {
 
     #[test]
     fn alarms_are_told_and_leave_a_replica_ready() {
-        let mut facts = well();
-        facts.alarms = vec![(Alarm::ReadOnly, "no room".to_owned())];
-        let report = report(facts);
+        let mut report = report(well());
+        report.alarms = vec![(Alarm::ReadOnly, "no room".to_owned())];
         assert!(report.is_ready());
         assert_eq!(report.probe().text(), "ready\nread-only: no room\n");
     }

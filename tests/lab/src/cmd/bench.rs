@@ -8,6 +8,7 @@ mod cost;
 mod etcd;
 mod milvus;
 mod scale;
+mod sidecar;
 mod store;
 
 use quorate::CliError;
@@ -31,6 +32,8 @@ pub(crate) enum Command {
     Milvus(milvus::Args),
     /// Replicated writes and linearizable reads, compared with etcd
     Etcd(etcd::Args),
+    /// Latency and memory of the sidecar, and its resets under load
+    Sidecar(sidecar::Args),
     /// Append throughput of a replica's Raft log, compared with the sync rate of its disk
     Store(store::Args),
 }
@@ -45,6 +48,7 @@ pub(crate) async fn run(command: Command) -> Result<CommandOutput, CliError> {
         Command::Scale(args) => scale::run(args).await,
         Command::Milvus(args) => milvus::run(&args).await,
         Command::Etcd(args) => etcd::run(args).await,
+        Command::Sidecar(args) => sidecar::run(args).await,
         Command::Store(args) => store::run(args).await,
     }
 }

@@ -195,7 +195,7 @@ impl Mover<'_> {
         let address = self
             .coordinator
             .settings()
-            .datacoord_address(&leader.client_addr);
+            .session_address(&leader.client_addr);
         match register(&self.keys, &sessions, &address) {
             Registration::Current => {}
             Registration::Taken(_) => return changed_meanwhile(),

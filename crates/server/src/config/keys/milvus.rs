@@ -2,7 +2,7 @@
 //! used.
 
 use super::Key;
-use crate::config::kind::{Lifetime, MANY, Maybe, Switch, Text, count};
+use crate::config::kind::{HostPort, Lifetime, MANY, Maybe, Switch, Text, count};
 
 pub(super) static KEYS: &[Key] = &[
     key!(
@@ -12,6 +12,14 @@ pub(super) static KEYS: &[Key] = &[
         milvus.root_path,
         "etcd.rootPath of the Milvus deployment that stores its metadata in this cluster; if set, Quorate acts as its DataCoord, otherwise Milvus runs its own"
     ),
+    key!(
+        "quorate.milvus.dataCoordAddress",
+        Immediately,
+        HostPort,
+        milvus.datacoord_address,
+        "address at which every Milvus process reaches the DataCoord: that of its sidecar, such as 127.0.0.1:13335, or of a load balancer"
+    )
+    .unset("the leader's"),
     key!(
         "common.entityExpiration",
         Immediately,

@@ -3,7 +3,6 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use bytes::{Bytes, BytesMut};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpStream};
@@ -53,15 +52,15 @@ async fn relay(client: TcpStream, to: SocketAddr, delay: Duration) -> std::io::R
 }
 
 async fn copy(mut from: OwnedReadHalf, mut to: OwnedWriteHalf, delay: Duration) {
-    let (delayed, mut due) = mpsc::channel::<(Instant, Bytes)>(PIECES_MAX);
+    let (delayed, mut due) = mpsc::channel::<(Instant, Vec<u8>)>(PIECES_MAX);
     let read = async move {
-        let mut buffer = BytesMut::with_capacity(64 << 10);
+        let mut buffer = Vec::with_capacity(64 << 10);
         while from.read_buf(&mut buffer).await.is_ok_and(|read| read > 0) {
-            let piece = (Instant::now() + delay, buffer.split().freeze());
+            let piece = (Instant::now() + delay, buffer.clone());
             if delayed.send(piece).await.is_err() {
                 return;
             }
-            buffer.reserve(16 << 10);
+            buffer.clear();
         }
     };
     let write = async move {

@@ -125,6 +125,7 @@ REJECTED = {
     "Set dataNodes.count=0": {**DATACOORD, **BUCKET},
     "Set dataNodes.objectStore": {**DATACOORD, "dataNodes": {"count": 0}},
     "Set milvus.dataCoordPort": {**DATACOORD, "dataNodes": {**BUCKET["dataNodes"], "count": 0}},
+    "must be node, pod or empty": {**BUCKET, "milvus": {"sidecar": True}},
     "requires tls.clients=true": {**BUCKET, "tls": {"clients": False}, "access": {"enabled": True}},
 }
 
@@ -141,9 +142,13 @@ def check_milvus(directory):
             problem(path, f"{what} is {actual}, not {expected}")
 
     hosts = [f"quorate-{i}.quorate-peers" for i in range(load("cluster/helm/quorate/values.yaml")["replicas"]["count"])]
-    expect(chart_path, "the endpoint list", chart["externalEtcd"]["endpoints"], [f"{host}:2379" for host in hosts])
+    expect(chart_path, "the endpoint list", chart["externalEtcd"]["endpoints"], ["quorate-sidecar:2379"])
     expect(operator_path, "the endpoint list", dependencies["etcd"]["endpoints"], [f"{host}.{namespace}:2379" for host in hosts])
-    if "milvus" not in quorate:
+    sidecar = ["sidecar", "--endpoints=" + ",".join(f"{host}:2379" for host in hosts)]
+    for name, component in operator["spec"]["components"].items():
+        if isinstance(component, dict) and component.get("replicas"):
+            expect(operator_path, f"the sidecar of {name}", [each["args"] for each in component.get("sidecars", [])], [sidecar])
+    if "rootPath" not in quorate["milvus"]:
         return
     s3, settings = chart["externalS3"], yaml.safe_load(chart["extraConfigFiles"]["user.yaml"])
     endpoint = f"{s3['host']}:{s3['port']}"

@@ -27,6 +27,10 @@ def read(directory, *overrides):
         name, spec = each["metadata"]["name"], each.get("spec")
         if each["kind"] == "Job":
             pods.append(pod(name, spec["template"]["spec"], secrets))
+        elif each["kind"] == "DaemonSet":
+            # With one node, its Service has this one pod.
+            pods.append(pod(name, spec["template"]["spec"], secrets))
+            pods[-1].aliases.append(f"{name}.default")
         elif each["kind"] == "StatefulSet":
             for number in range(spec["replicas"]):
                 pods.append(pod(f"{name}-{number}", spec["template"]["spec"], secrets))
@@ -46,7 +50,7 @@ def pod(name, spec, secrets):
         else:
             value = re.sub(r"\$\((\w+)\)", lambda match: variables[match[1]], variable["value"])
         variables[variable["name"]] = value
-    files = {each["name"]: secrets[each["secret"]["secretName"]] for each in spec["volumes"] if "secret" in each}
+    files = {each["name"]: secrets[each["secret"]["secretName"]] for each in spec.get("volumes", []) if "secret" in each}
     ports = {port["name"]: port["containerPort"] for port in container.get("ports", [])}
     requests = [container[probe]["httpGet"] for probe in PROBES if probe in container]
     return Spec(
@@ -57,7 +61,7 @@ def pod(name, spec, secrets):
         variables=variables,
         volumes={
             mount["mountPath"]: Volume(f"{name}-{mount['name']}", mount.get("readOnly", False), files.get(mount["name"], {}))
-            for mount in container["volumeMounts"]
+            for mount in container.get("volumeMounts", [])
         },
         user=spec["securityContext"]["runAsUser"],
         group=spec["securityContext"]["fsGroup"],

@@ -10,7 +10,7 @@ def read(path):
     # Without the caller's variables, the file's defaults apply.
     command = ["docker-compose", "--file", path, "--env-file", os.devnull, "config", "--format", "json"]
     rendered = subprocess.run(command, check=True, stdout=subprocess.PIPE, env={"PATH": os.environ["PATH"]}).stdout
-    return [container(name, service) for name, service in json.loads(rendered)["services"].items()]
+    return [container(name, service) for name, service in json.loads(rendered.replace(b"$$", b"$"))["services"].items()]
 
 
 def container(name, service):
@@ -27,6 +27,7 @@ def container(name, service):
         variables=service.get("environment", {}),
         volumes={each["target"]: Volume(each["source"], each.get("read_only", False)) for each in service.get("volumes", [])},
         checks=checks,
+        restarts=service.get("restart") == "unless-stopped",
         after=list(service.get("depends_on", {})),
         stop_signal=service.get("stop_signal", "SIGTERM"),
         grace_period=int(service.get("stop_grace_period", "10s").removesuffix("s")),

@@ -49,6 +49,8 @@ class Spec:
     checks: list = field(default_factory=list)
     # Containers that must be healthy, or have completed, before this one starts.
     after: list = field(default_factory=list)
+    # The engine starts it again when it exits.
+    restarts: bool = False
     stop_signal: str = "SIGTERM"
     grace_period: int = 10
 
@@ -73,7 +75,7 @@ def create_bridge():
     # For `ip netns`.
     subprocess.run(["mount", "-t", "tmpfs", "tmpfs", "/run"], check=True)
     ip("link set lo up")
-    ip("link add containers type bridge")
+    ip("link add containers address 02:00:00:00:00:01 type bridge")
     ip("address add 10.52.0.1/24 dev containers")
     ip("link set containers up")
 
@@ -164,6 +166,19 @@ class Container:
             return running.wait(self.spec.grace_period)
         except subprocess.TimeoutExpired:
             raise RuntimeError(f"{self.spec.name} still runs {self.spec.grace_period} s after {signal_name}") from None
+
+    def restart_if_exited(self):
+        """Applies the restart policy. Returns whether it started the container."""
+        is_due = self.spec.restarts and self.process.has_ended()
+        if is_due:
+            self.process.start()
+        return is_due
+
+    @contextlib.contextmanager
+    def disconnected(self):
+        ip(f"link set {self.network} nomaster")
+        yield
+        ip(f"link set {self.network} master containers")
 
     def __enter__(self):
         name = self.network

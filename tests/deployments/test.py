@@ -1,23 +1,30 @@
-"""Runs each deployment of cluster/milvus: inserts rows, kills the leader, inserts more and counts them."""
+"""Runs each deployment of cluster/milvus: inserts rows, kills and disconnects replicas, inserts more and counts them."""
 import argparse
+import contextlib
 import json
+import logging
 import os
 import time
 import urllib.request
 from dataclasses import dataclass, field
 
-from pymilvus import connections, utility
+import grpc
+from pymilvus import Collection, MilvusException, connections, utility
 
 import chart
 import compose
 import containers
 import images
 import outcome
+import polling
 from containers import PATIENCE, until
 from writers import DIMENSIONS, collection
 
 STORE, DATACOORD = "cluster/milvus/store", "cluster/milvus/datacoord"
 ROWS = 1000
+# Seconds: Milvus's default common.session.ttl, and the longest allowed insert after the loss of the leader's host.
+SESSION_TTL, GAP = 30, 3
+CHART_SIDECAR = "quorate-sidecar.default:13335"
 CERTS = "/etc/quorate/certs"
 # The options with which the chart's notes run `quorate status`.
 CHART_OPERATOR = [f"--tls-ca={CERTS}/ca.pem", f"--tls-cert={CERTS}/client.pem", f"--tls-key={CERTS}/client-key.pem"]
@@ -30,18 +37,18 @@ class Case:
     operator: list = field(default_factory=list)
     has_roles: bool = False
     # Where Milvus must find the DataCoord, if that is Quorate.
-    datacoord_port: int = None
+    datacoord: str = None
 
 
 CASES = {
     "etcd-image": Case(lambda: compose.read("tests/deployments/etcd-image.yaml"), ["--endpoints=etcd:2379"]),
     "compose-single": Case(lambda: compose.read(f"{STORE}/compose-single.yaml")),
     "compose-store": Case(lambda: compose.read(f"{STORE}/compose.yaml")),
-    "compose-datacoord": Case(lambda: compose.read(f"{DATACOORD}/compose.yaml"), has_roles=True, datacoord_port=13335),
+    "compose-datacoord": Case(lambda: compose.read(f"{DATACOORD}/compose.yaml"), has_roles=True, datacoord="sidecar:13335"),
     "chart-store": Case(lambda: chart.read(STORE), CHART_OPERATOR, has_roles=True),
-    "chart-datacoord": Case(lambda: chart.read(DATACOORD), CHART_OPERATOR, has_roles=True, datacoord_port=13335),
+    "chart-datacoord": Case(lambda: chart.read(DATACOORD), CHART_OPERATOR, has_roles=True, datacoord=CHART_SIDECAR),
     "chart-without-tls": Case(
-        lambda: chart.read(DATACOORD, "tls.clients=false", "etcd.insecure=false", "milvus.dataCoordPort=0"), datacoord_port=13333
+        lambda: chart.read(DATACOORD, "tls.clients=false", "etcd.insecure=false", "milvus.dataCoordPort=0"), datacoord=CHART_SIDECAR
     ),
 }
 
@@ -57,10 +64,9 @@ def is_leader(replica):
 
 def find_leader(case, replicas):
     leader = until("a leader", lambda: next(filter(is_leader, replicas), None))
-    if case.datacoord_port:
+    if case.datacoord:
         session = leader.run("etcdctl", "get", "by-dev/meta/session/datacoord", "--print-value-only").stdout
-        host, port = json.loads(session)["Address"].split(":")
-        assert (host.split(".")[0], int(port)) == (leader.spec.name, case.datacoord_port), f"the DataCoord is {session}"
+        assert json.loads(session)["Address"] == case.datacoord, f"the DataCoord is {session}"
     return leader
 
 
@@ -103,6 +109,47 @@ def survive_leader(case, replicas):
     return gap
 
 
+def survive_host(case, replicas):
+    """Returns the seconds from the loss of the leader's host until rows were inserted."""
+    rows = collection("host")
+    with find_leader(case, replicas).disconnected():
+        began = time.monotonic()
+        insert(rows, 0)
+        gap = time.monotonic() - began
+        rows.flush(timeout=PATIENCE)
+    assert gap <= GAP, f"an insert took {gap:.1f} s after the leader's host was lost"
+    return gap
+
+
+def survive_quorum(replicas, milvus):
+    """Only the restart policy acts on Milvus. Returns its restarts, and the seconds from the quorum's return until it serves."""
+    restarts, lost = 0, replicas[: len(replicas) // 2 + 1]
+    for replica in lost:
+        replica.end()
+    for _ in range(2 * SESSION_TTL):
+        time.sleep(1)
+        restarts += milvus.restart_if_exited()
+    for replica in lost:
+        replica.process.start()
+    began = time.monotonic()
+
+    def serves():
+        nonlocal restarts
+        restarts += milvus.restart_if_exited()
+        with contextlib.suppress(MilvusException, grpc.RpcError):
+            connections.disconnect("default")
+            connections.connect(host=milvus.address, port=19530, timeout=2)
+            return Collection("rows", timeout=2).query("pk == 0", timeout=2)
+
+    polling.until(serves, "Milvus to serve again", 2 * PATIENCE, 1)
+    gap = time.monotonic() - began
+    rows = Collection("rows")
+    insert(rows, 2 * ROWS)
+    rows.flush(timeout=PATIENCE)
+    check_count(rows, 3 * ROWS)
+    return restarts, gap
+
+
 def check_operators(case, replica):
     """The documented status command reports no alarm. With roles, only the client with a certificate is an operator."""
 
@@ -129,9 +176,17 @@ def run(name, options, directory):
     with containers.running(specs, options, directory) as running:
         ready = time.monotonic() - began
         replicas = [each for each in running.values() if each.spec.image.startswith("quorate") and each.spec.checks]
+        replicas = [each for each in replicas if not each.spec.name.endswith("sidecar")]
         connections.connect(host=running["milvus"].address, port=19530, timeout=PATIENCE)
         try:
             gap = survive_leader(case, replicas)
+            for replica in replicas:
+                replica.wait()
+            if len(replicas) > 1:
+                print(f"{name}: inserts {survive_host(case, replicas):.1f} s after the leader's host was lost", flush=True)
+            if name.startswith("compose"):
+                restarts, seconds = survive_quorum(replicas, running["milvus"])
+                print(f"{name}: Milvus serves {seconds:.0f} s after a lost quorum returned, with {restarts} restarts", flush=True)
         finally:
             connections.disconnect("default")
         for container in running.values():
@@ -158,6 +213,8 @@ def main():
     names = options.only.split(",")
     if unknown := set(names) - set(CASES):
         parser.error(f"unknown cases {', '.join(sorted(unknown))}; choose from {', '.join(CASES)}")
+    # pymilvus logs every retry.
+    logging.disable(logging.CRITICAL)
     # No proxy is reachable from the bridge.
     os.environ["no_proxy"] = "*"
     os.environ["no_grpc_proxy"] = "10.52.0.0/24"

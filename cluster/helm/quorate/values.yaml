@@ -43,6 +43,10 @@ milvus:
   # A port without TLS and roles that accepts only the requests of Milvus's components, such as 13335.
   # With 0, Milvus uses the client port, which requires tls.clients=false.
   dataCoordPort: 0
+  # Where `quorate sidecar` runs, also without rootPath (docs/sidecar.md).
+  # node: this chart runs one on each node, and Milvus connects to the Service RELEASE-sidecar.
+  # pod: every Milvus pod has its own. Empty: nowhere, and the loss of a replica's node can stop Milvus.
+  sidecar: ""
 
 access:
   # Enables RBAC, and TLS on the data nodes' ports: true, false, or empty to enable them if the secret contains

@@ -5,6 +5,7 @@ x-settings: &settings
   QUORATE_DATADIR: /var/lib/quorate
   QUORATE_CLUSTER_INITIAL: quorate-1:13334,quorate-2:13334,quorate-3:13334
   QUORATE_MILVUS_ROOTPATH: by-dev
+  QUORATE_MILVUS_DATACOORDADDRESS: sidecar:13335
   QUORATE_OBJECTSTORE_URL: s3://milvus/files
   QUORATE_S3_ENDPOINT: http://minio:9000
   QUORATE_S3_ALLOW_HTTP: "true"
@@ -83,6 +84,13 @@ services:
     volumes: ["certs:/etc/quorate/certs:ro", quorate-3:/var/lib/quorate]
     depends_on: *dependencies
 
+  sidecar:
+    extends: {file: ../services.yaml, service: sidecar}
+    depends_on:
+      quorate-1: {condition: service_healthy}
+      quorate-2: {condition: service_healthy}
+      quorate-3: {condition: service_healthy}
+
   minio:
     extends: {file: ../services.yaml, service: minio}
 
@@ -93,7 +101,7 @@ services:
     # Standalone Milvus ignores SIGTERM while its own DataCoord is on standby. Its message queue has the unflushed rows.
     stop_signal: SIGKILL
     environment:
-      ETCD_ENDPOINTS: quorate-1:2379,quorate-2:2379,quorate-3:2379
+      ETCD_ENDPOINTS: sidecar:2379
       ETCD_ROOT_PATH: by-dev
       DATACOORD_ENABLE_ACTIVE_STANDBY: "true"
       # Faster failover.
@@ -103,9 +111,7 @@ services:
       GRPC_CLIENT_MAX_MAX_ATTEMPTS: "300"
       GRPC_CLIENT_KEEPALIVE_TIMEOUT: "2000"
     depends_on:
-      quorate-1: {condition: service_healthy}
-      quorate-2: {condition: service_healthy}
-      quorate-3: {condition: service_healthy}
+      sidecar: {condition: service_healthy}
 
 volumes:
   certs:

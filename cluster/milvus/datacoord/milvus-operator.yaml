@@ -9,10 +9,38 @@ spec:
   components:
     image: milvusdb/milvus:v2.3.5
     # Separate coordinators instead of mixCoord, whose DataCoord would wait on standby and ignore SIGTERM.
-    rootCoord: {replicas: 1}
-    queryCoord: {replicas: 1}
     dataCoord: {replicas: 0}
     indexCoord: {replicas: 0}
+    env:
+      # Overrides the endpoints below, which the Operator still needs for its own checks.
+      - {name: ETCD_ENDPOINTS, value: "127.0.0.1:2379"}
+    # The default probe only connects, so it misses a process that has lost its session and does not exit.
+    probes:
+      livenessProbe:
+        httpGet: {path: /healthz, port: 9091}
+        periodSeconds: 10
+        timeoutSeconds: 10
+        failureThreshold: 6
+        terminationGracePeriodSeconds: 10
+    proxy: &component
+      replicas: 1
+      sidecars:
+        - name: quorate-sidecar
+          # The image of Quorate's chart.
+          image: registry.example.net/quorate:0.2.0
+          args: [sidecar, "--endpoints=quorate-0.quorate-peers:2379,quorate-1.quorate-peers:2379,quorate-2.quorate-peers:2379"]
+          resources:
+            requests: {cpu: 50m, memory: 32Mi}
+          # Milvus needs it until its own shutdown is complete.
+          lifecycle:
+            preStop:
+              exec:
+                command: [bash, -c, "while (: </dev/tcp/127.0.0.1/9091); do sleep 1; done"]
+    rootCoord: *component
+    queryCoord: *component
+    dataNode: *component
+    indexNode: *component
+    queryNode: *component
   dependencies:
     etcd:
       external: true

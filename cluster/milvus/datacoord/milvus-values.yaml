@@ -6,7 +6,8 @@ etcd:
   enabled: false
 externalEtcd:
   enabled: true
-  endpoints: [quorate-0.quorate-peers:2379, quorate-1.quorate-peers:2379, quorate-2.quorate-peers:2379]
+  # The sidecar on each pod's own node.
+  endpoints: [quorate-sidecar:2379]
 minio:
   enabled: false
 # The object store of quorate-values.yaml. Also set accessKey and secretKey.

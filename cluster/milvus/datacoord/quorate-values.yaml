@@ -8,6 +8,8 @@ etcd:
 milvus:
   rootPath: by-dev
   dataCoordPort: 13335
+  # For Milvus's chart. With Milvus Operator, set it to pod.
+  sidecar: node
 dataNodes:
   count: 0
   # Milvus's bucket and root path.

@@ -29,18 +29,23 @@ services:
     environment: *settings
     volumes: [quorate-3:/var/lib/quorate]
 
+  sidecar:
+    extends: {file: ../services.yaml, service: sidecar}
+    depends_on:
+      quorate-1: {condition: service_healthy}
+      quorate-2: {condition: service_healthy}
+      quorate-3: {condition: service_healthy}
+
   minio:
     extends: {file: ../services.yaml, service: minio}
 
   milvus:
     extends: {file: ../services.yaml, service: milvus}
     environment:
-      ETCD_ENDPOINTS: quorate-1:2379,quorate-2:2379,quorate-3:2379
+      ETCD_ENDPOINTS: sidecar:2379
       MQ_TYPE: woodpecker
     depends_on:
-      quorate-1: {condition: service_healthy}
-      quorate-2: {condition: service_healthy}
-      quorate-3: {condition: service_healthy}
+      sidecar: {condition: service_healthy}
       minio: {condition: service_healthy}
 
 volumes:

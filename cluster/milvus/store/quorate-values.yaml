@@ -4,5 +4,8 @@ tls:
 # Milvus connects without credentials. Operators keep TLS and roles on port 13333.
 etcd:
   insecure: true
+milvus:
+  # For Milvus's chart. With Milvus Operator, set it to pod.
+  sidecar: node
 dataNodes:
   count: 0

@@ -88,6 +88,11 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{/* The settings for Milvus. Values reused from an earlier release lack these sections. */}}
 {{- define "quorate.milvusEnv" -}}
 {{- $port := int (.Values.milvus).dataCoordPort -}}
+{{- $sidecar := default "" (.Values.milvus).sidecar | toString -}}
+{{- $sidecarHosts := dict "node" (printf "%s-sidecar.%s" (include "quorate.name" .) .Release.Namespace) "pod" "127.0.0.1" -}}
+{{- if and $sidecar (not (hasKey $sidecarHosts $sidecar)) }}
+{{- fail "milvus.sidecar must be node, pod or empty" }}
+{{- end }}
 {{- if eq (toString (.Values.etcd).insecure) "true" }}
 - name: QUORATE_ETCD_INSECURE
   value: "true"
@@ -106,6 +111,10 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- end }}
 - name: QUORATE_MILVUS_ROOTPATH
   value: {{ . | quote }}
+{{- with get $sidecarHosts $sidecar }}
+- name: QUORATE_MILVUS_DATACOORDADDRESS
+  value: {{ . }}:13335
+{{- end }}
 {{- end }}
 {{- end -}}
 

@@ -46,7 +46,7 @@ DURATION ?= 10m
 FIGURES ?= $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/quorate/cost.json
 
 .DEFAULT_GOAL := help
-.PHONY: help setup build quorate replica lab program programs demo demo-selftest up soak sim dist dist-test test test-slow test-ci test-all lint-replica lint-fuzz docs test-store cluster-test alerts-test browser-test test-faults faults-setup jepsen jepsen-smoke jepsen-selftest jepsen-compare jepsen-calm jepsen-stalled jepsen-distance fuzz http2-test jepsen-setup etcd-diff etcd-selftest etcd-replay etcdctl-test etcd-clients-test kubernetes-test milvus-test check-wire descriptors bench-api bench-backup bench-capacity bench-compaction bench-cost bench-etcd bench-milvus bench-scale bench-store fmt lint clean-data datacoord-replay milvus milvus-demo deployments-test etcd-command-test
+.PHONY: help setup build quorate replica lab program programs demo demo-selftest up soak sim dist dist-test test test-slow test-ci test-all lint-replica lint-fuzz docs test-store cluster-test alerts-test browser-test test-faults faults-setup jepsen jepsen-smoke jepsen-selftest jepsen-compare jepsen-calm jepsen-stalled jepsen-distance fuzz http2-test jepsen-setup etcd-diff etcd-selftest etcd-replay etcdctl-test etcd-clients-test kubernetes-test milvus-test check-wire descriptors bench-api bench-backup bench-capacity bench-compaction bench-cost bench-etcd bench-milvus bench-scale bench-sidecar bench-store fmt lint clean-data datacoord-replay milvus milvus-demo deployments-test etcd-command-test
 
 help: ## list the targets
 	@echo "make TARGET, where TARGET is one of"
@@ -128,7 +128,7 @@ test-ci: ## after make test, the rest of CI: short runs of the simulation, Jepse
 test-all: ## the release gate: CI, the slow tests, and on the optimized build real Milvus, Kubernetes, Prometheus, a browser and the package; as root
 	@scripts/steps.sh test $(CI_STEPS) test-slow demo-selftest http2-test "fuzz MINUTES=1" jepsen-stalled \
 		$(foreach step,etcd-clients-test alerts-test browser-test milvus-demo deployments-test,"$(step) PROFILE=release") \
-		"milvus-test MINUTES=1 PROFILE=release" "kubernetes-test ROUNDS=1 PROFILE=release" \
+		"milvus-test MINUTES=1 SILENCE=20 PROFILE=release" "kubernetes-test ROUNDS=1 PROFILE=release" \
 		"sim FROM=11 SEEDS=40 PROFILE=release" dist-test
 
 test-store: setup ## test only the store: openraft's suite, models, crashes, corruption, its example and documentation
@@ -210,8 +210,8 @@ etcd-clients-test: program ## test etcd clients whose :authority is not a host n
 kubernetes-test: program ## run a Kubernetes control plane on three replicas and another on etcd, and inject faults into both ROUNDS=5 times; ONLY=steps,kubeadm RELEASE=1.34.3
 	@scripts/kubernetes-test.sh $(TARGET) $(QUORATE) $(if $(ROUNDS),--rounds $(ROUNDS)) $(if $(ONLY),--only $(ONLY))
 
-milvus-test: program ## run unmodified Milvus with three replicas as its etcd, then also as its DataCoord, with leader faults for MINUTES=5 in each part; 0 means no faults; ONLY=cluster,cluster-faults
-	@scripts/milvus-test.sh $(TARGET) $(QUORATE) --minutes $(MINUTES) $(if $(ONLY),--only $(ONLY))
+milvus-test: program ## run unmodified Milvus with three replicas as its etcd, then also as its DataCoord, with leader faults for MINUTES=5 in each part; 0 means no faults; a host is lost for SILENCE=90 seconds; ONLY=cluster,cluster-faults
+	@scripts/milvus-test.sh $(TARGET) $(QUORATE) --minutes $(MINUTES) $(if $(SILENCE),--silence $(SILENCE)) $(if $(ONLY),--only $(ONLY))
 milvus-test: MINUTES = 5
 
 check-wire: programs ## compare the proto files with Milvus's releases
@@ -244,6 +244,9 @@ bench-scale: lab ## fill three replicas with a million segments, and measure mem
 
 bench-etcd: lab ## benchmark the etcd API, alternating with etcd; KEYS=1000000 measures memory, restart and snapshot with that many keys; DELETIONS=1 latency during a large deletion; CHURN=40 memory over that many minutes; SEGMENTS=800000 Milvus's startup listing, and the doctor
 	@etcd=$$(scripts/etcd.sh $(TARGET)) && $(LAB) bench etcd --etcd "$$etcd" $(if $(KEYS),--keys $(KEYS)) $(if $(DELETIONS),--deletions) $(if $(CHURN),--churn $(CHURN)) $(if $(SEGMENTS),--segments $(SEGMENTS))
+
+bench-sidecar: lab ## measure the sidecar's latency and memory, and count its resets under load: OPTIONS="--seconds 600 --round-trip 200"
+	@$(LAB) bench sidecar $(OPTIONS)
 
 bench-store: lab ## compare the Raft log's write performance with raw fsync on this disk
 	@$(LAB) bench store

@@ -20,5 +20,5 @@ install_missing "Kubernetes test"
 conda_programs kubernetes-client=1.34.3
 KUBECTL=$PROGRAMS/kubectl
 conda_programs "kubernetes-server=$RELEASE" "kubernetes-node=$RELEASE"
-PYTHONPATH=tests/stores exec scripts/python.sh -B tests/kubernetes/test.py --quorate "$QUORATE" --etcd "$ETCD" \
+PYTHONPATH=tests/stores exec scripts/isolated.sh scripts/python.sh -B tests/kubernetes/test.py --quorate "$QUORATE" --etcd "$ETCD" \
     --programs "$PROGRAMS" --release "$RELEASE" --kubectl "$KUBECTL" "$@"

@@ -13,9 +13,11 @@ shift 2
 . scripts/milvus-programs.sh
 
 need strace command -v strace
+need haproxy command -v haproxy
+need iproute2 command -v ip
 milvus_programs
 conda_programs minio-server=2025.01.20.14.49.07
 # No S3 client is to look for credentials on the network.
 export AWS_EC2_METADATA_DISABLED=true
-PYTHONPATH=tests/stores exec "$MILVUS_PYTHON" -B tests/milvus/test.py --quorate "$QUORATE" --etcd "$ETCD" --programs "$MILVUS_PROGRAMS" \
+PYTHONPATH=tests/stores exec scripts/isolated.sh "$MILVUS_PYTHON" -B tests/milvus/test.py --quorate "$QUORATE" --etcd "$ETCD" --programs "$MILVUS_PROGRAMS" \
     --minio "$PROGRAMS/minio" "$@"

@@ -31,7 +31,7 @@ class ControlPlane:
         users = self.write("users.csv", f"{TOKEN},admin,1,system:masters\n")
         self.access = self.write("kubeconfig", json.dumps(kubeconfig(self.url, certificates.ca)))
         server = {
-            "etcd-servers": ",".join(f"https://{endpoint}" for endpoint in store.endpoints),
+            "etcd-servers": ",".join(f"https://{endpoint}" for endpoint in (store.sidecar or store).endpoints),
             "etcd-cafile": certificates.ca,
             "etcd-certfile": store_certificate,
             "etcd-keyfile": store_key,

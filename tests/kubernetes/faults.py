@@ -8,8 +8,8 @@ CALM = 3
 BETWEEN = 3
 # Seconds in which every client must go on after a fault.
 PATIENCE = 60
-# Seconds for which the leader is frozen.
-FROZEN = 8
+# Seconds for which the leader is frozen or disconnected.
+SILENT = 8
 
 Fault = namedtuple("Fault", "name make")
 
@@ -22,10 +22,13 @@ def kill(store):
 
 
 def freeze(store):
-    leader = store.leader()
-    leader.freeze()
-    time.sleep(FROZEN)
-    leader.thaw()
+    with store.frozen(store.leader()):
+        time.sleep(SILENT)
+
+
+def disconnect(store):
+    with store.disconnected(store.leader()):
+        time.sleep(SILENT)
 
 
 def restart(store):
@@ -36,7 +39,12 @@ def restart(store):
         time.sleep(BETWEEN)
 
 
-FAULTS = [Fault("leader killed", kill), Fault("leader frozen", freeze), Fault("each member restarted", restart)]
+FAULTS = [
+    Fault("leader killed", kill),
+    Fault("leader frozen", freeze),
+    Fault("leader disconnected", disconnect),
+    Fault("each member restarted", restart),
+]
 
 
 def gap(times, begin, end):

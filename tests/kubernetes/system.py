@@ -4,7 +4,9 @@ import re
 import threading
 import time
 import traceback
+from contextlib import ExitStack
 
+import sidecar
 from control_plane import ACCOUNTS, CLIENT, ControlPlane
 from deployments import Deployer
 from readers import Pager, Watcher
@@ -30,7 +32,7 @@ SHOWN = 10
 
 def certify(options, folder, hosts):
     """Makes certificates for all who talk to a store or an API server at these hosts."""
-    return Certificates(options.quorate, os.path.join(folder, "certs"), hosts, [OPERATOR, CLIENT, ACCOUNTS])
+    return Certificates(options.quorate, os.path.join(folder, "certs"), hosts, [OPERATOR, CLIENT, ACCOUNTS], [sidecar.HOST])
 
 
 def make_store(kind, options, folder, hosts, certificates):
@@ -52,6 +54,8 @@ class System:
         *members, host = own_hosts(4)
         certificates = certify(options, self.folder, [*members, host])
         self.store = make_store(kind, options, self.folder, members, certificates)
+        if kind is Quorate:
+            self.store.sidecar = sidecar.Sidecar(self.store)
         self.kubernetes = ControlPlane(options, self.folder, host, self.store, certificates)
         self.api = self.kubernetes.api
         self.wrong = []
@@ -61,17 +65,14 @@ class System:
         self.clients = []
 
     def __enter__(self):
-        self.store.__enter__()
-        try:
-            self.kubernetes.__enter__()
-        except BaseException:
-            self.store.__exit__()
-            raise
+        with ExitStack() as running:
+            for part in filter(None, (self.store, self.store.sidecar, self.kubernetes)):
+                running.enter_context(part)
+            self.running = running.pop_all()
         return self
 
     def __exit__(self, *_):
-        self.kubernetes.__exit__()
-        self.store.__exit__()
+        self.running.close()
 
     def tell(self, wrong):
         self.wrong.append(wrong)

@@ -12,7 +12,8 @@ import statistics
 import sys
 from contextlib import ExitStack
 
-from faults import FAULTS, FROZEN, freeze, measure
+import network
+from faults import FAULTS, measure
 from keyspace import inspect_keys
 from kubeadm import objections
 from kubeadm_local import run_local
@@ -100,9 +101,7 @@ def compare_gaps(gaps, noise):
         ours, theirs = (gaps[name][fault.name] for name in ("quorate", "etcd"))
         told = [f"{statistics.median(each):.2f} s, {max(each):.2f} s" for each in (ours, theirs)]
         print(f"{fault.name:>24}{told[0]:>20}{told[1]:>20}", flush=True)
-        # Neither store closes the connections of a frozen leader, so the API server may wait until it resumes.
-        allowed = max(statistics.median(theirs), FROZEN if fault.make is freeze else 0)
-        if statistics.median(ours) > allowed + noise:
+        if statistics.median(ours) > statistics.median(theirs) + noise:
             yield f"{fault.name}: the gap is longer than with etcd"
     print(f"longest without a fault: {noise:.2f} s", flush=True)
 
@@ -158,6 +157,7 @@ def main():
     for name in options.only:
         if name not in PARTS:
             parser.error(f"there is no part {name!r}; the parts are {', '.join(PARTS)}")
+    network.create()
     run("kubernetes-test", lambda folder: test(options, folder))
 
 

@@ -17,6 +17,7 @@ from objects import Directory
 from polling import until
 from server import STANDALONE, Milvus
 from setups import FOLLOW
+from sidecar import Sidecar
 from stores import CLIENT, Quorate
 from trial import read_back
 from writers import Writers
@@ -48,9 +49,10 @@ def is_free(port):
 
 
 def watch(store, milvus):
-    """Reports each process that exits, and fails when Milvus or the quorum is lost."""
+    """Reports each process that exits, and fails when Milvus, the sidecar or the quorum is lost."""
     names = {member: f"replica {host}" for host, member in zip(store.hosts, store.members)}
     names[milvus.processes[0]] = "Milvus"
+    names[store.sidecar.process] = "the sidecar"
     while True:
         exited = [(process, child) for process in names if (child := process.running) and child.poll() is not None]
         time.sleep(0.1)
@@ -129,14 +131,16 @@ def kill_leader(store, milvus):
 def run(options):
     store = Quorate(options.quorate, options.directory)
     objects = Directory(options.directory)
-    store.coordinate(objects.replica_settings())
+    store.sidecar = sidecar = Sidecar(store)
+    store.coordinate({**objects.replica_settings(), **sidecar.replica_settings()})
     port = DEFAULT_PORT if is_free(DEFAULT_PORT) else None
     home = os.path.join(options.directory, "milvus")
-    milvus = Milvus(options.programs, home, store.endpoints, objects, STANDALONE, FOLLOW, port)
+    milvus = Milvus(options.programs, home, sidecar.endpoints, objects, STANDALONE, FOLLOW, port)
     watcher = threading.Thread(target=watch, args=(store, milvus), daemon=True)
     watcher.start()
-    with store:
+    with store, sidecar:
         say("replicas", f"{', '.join(store.hosts)}; the leader is {leader_host(store)}")
+        say("sidecar", f"etcd at {sidecar.endpoints[0]}, the DataCoord at {sidecar.datacoord}")
         with milvus:
             where = f"port {milvus.port}" + ("" if port else f" ({DEFAULT_PORT} is in use)")
             exposure = "Milvus listens on all network interfaces, without authentication"

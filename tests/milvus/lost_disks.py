@@ -39,6 +39,7 @@ def lose_disks(store, milvus, deletes=True):
         for process in store.members + milvus.processes:
             process.kill()
         restore(store, TARGET)
+        store.sidecar.restart()
         until(lambda: not any(map(store.read, SESSIONS)))
         for process in milvus.processes:
             process.start()

@@ -5,6 +5,7 @@ from pathlib import Path
 import grpc
 from grpc import StatusCode
 
+import sidecar
 from stores import CLIENT, ETCD, Certificates, Quorate
 
 DATACOORD = 53335
@@ -42,7 +43,7 @@ EXPECTED = [
 
 class SecuredQuorate(Quorate):
     def __init__(self, binary, directory, hosts):
-        certificates = Certificates(binary, os.path.join(directory, "certs"), hosts, [OPERATOR, MILVUS])
+        certificates = Certificates(binary, os.path.join(directory, "certs"), hosts, [OPERATOR, MILVUS], [sidecar.HOST])
         super().__init__(binary, directory, hosts, certificates, OPERATOR)
 
     def arguments(self, host, directory):
@@ -67,14 +68,12 @@ class SecuredQuorate(Quorate):
 
 
 def port_problems(store):
-    """Sends each request to the leader and to the followers, which forward it."""
-    address = store.read("by-dev/meta/session/datacoord")["Address"]
-    if not address.endswith(f":{DATACOORD}"):
-        yield f"Milvus is told to reach its DataCoord at {address}, which is not the DataCoord port"
-    for host in store.hosts:
-        for port, client, (method, request), expected in EXPECTED:
-            with store.connect(f"{host}:{port}", client) as channel:
+    """Sends each request to the leader, to the followers, which forward it, and through the sidecar."""
+    proxied = {ETCD: store.sidecar.endpoints[0], DATACOORD: store.sidecar.datacoord}
+    for port, client, (method, request), expected in EXPECTED:
+        for address in filter(None, [*(f"{host}:{port}" for host in store.hosts), proxied.get(port)]):
+            with store.connect(address, client) as channel:
                 response = channel.unary_unary(method).future(request, timeout=10)
                 code, details = response.code(), response.details()
             if code != expected:
-                yield f"{host}:{port}, {client} client, {method}: {code.name} ({details}), expected {expected.name}"
+                yield f"{address}, {client} client, {method}: {code.name} ({details}), expected {expected.name}"

@@ -8,6 +8,7 @@ from contextlib import ExitStack
 
 from pymilvus import connections, utility
 
+import network
 from client import nodes
 from processes import Process
 from settings import write_settings
@@ -59,7 +60,7 @@ class Milvus:
             **objects.milvus_settings(),
             "rocksmq.path": os.path.join(folder, "rocksmq"),
             "log.file.rootPath": "",
-            **{f"{part}.ip": "127.0.0.1" for part in PARTS},
+            **{f"{part}.ip": network.local for part in PARTS},
             **settings,
         }
         # Processes by the ports at which they can listen, and these settings by the folder of each process's settings.

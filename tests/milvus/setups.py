@@ -8,6 +8,7 @@ from kafka import Kafka
 from objects import Bucket, Directory
 from secured import SecuredQuorate
 from server import CLUSTER, CLUSTER_AND_DATACOORD, CLUSTER_AND_DATACOORDS, STANDALONE, Milvus
+from sidecar import Sidecar
 from stores import Etcd, Quorate, own_hosts
 
 # `roles` are those of Milvus's processes; `is_datacoord` says whether the store is also its DataCoord.
@@ -52,6 +53,7 @@ SETUPS = {
     "cluster": Setup(
         "a cluster of Milvus with Quorate as its DataCoord", Quorate, CLUSTER, True, {**FOLLOW, **SHORT_SESSIONS}
     ),
+    "cluster-store": Setup("a cluster of Milvus on Quorate", Quorate, CLUSTER_AND_DATACOORD, False, SHORT_SESSIONS),
     "takeover": Setup(
         "a cluster of Milvus that moves to Quorate as its DataCoord and back",
         Quorate,
@@ -95,20 +97,25 @@ SETUPS = {
 S3 = "-s3"
 
 
-def run(name, options, folder, use):
+def run(name, options, folder, use, proxy=Sidecar):
     """Runs a new Milvus on a new store, and returns what `use` makes of both."""
     setup = SETUPS[name.removesuffix(S3)]
     place = tempfile.mkdtemp(prefix=f"{name}-", dir=folder)
     store = setup.store(getattr(options, setup.store.name), place, own_hosts(setup.members))
     settings = {**setup.settings, **(store.milvus_settings() if store.certificates else {})}
+    if proxy and isinstance(store, Quorate):
+        store.sidecar = proxy(store)
     with ExitStack() as running:
         if setup.roles != STANDALONE:
             settings = {**settings, **running.enter_context(Kafka(place)).settings()}
         objects = running.enter_context(Bucket(place, options.minio) if name.endswith(S3) else Directory(place))
         home = os.path.join(place, "milvus")
-        milvus = Milvus(options.programs, home, store.endpoints, objects, setup.roles, settings)
+        milvus = Milvus(options.programs, home, (store.sidecar or store).endpoints, objects, setup.roles, settings)
         if setup.is_datacoord:
-            store.coordinate({**objects.replica_settings(), **setup.replica_settings})
+            address = store.sidecar.replica_settings() if store.sidecar else {}
+            store.coordinate({**objects.replica_settings(), **address, **setup.replica_settings})
         running.enter_context(store)
+        if store.sidecar:
+            running.enter_context(store.sidecar)
         running.enter_context(milvus)
         return use(store, milvus)

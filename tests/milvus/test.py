@@ -12,6 +12,8 @@ import math
 import os
 import sys
 
+import host_loss
+import network
 from backup import back_up_and_restore
 from doctor import examine_datacoord, examine_milvus
 from faults import OF_DATA_NODE, OF_DATACOORD, of_leader
@@ -19,6 +21,7 @@ from handoff import delete_before_handoff
 from lost_disks import lose_disks
 from objects import Bucket
 from outcome import run as run_test
+from own_clients import lose_leaders
 from reference import answers
 from secured import EXPECTED, port_problems
 from setups import S3, SETUPS, run
@@ -40,6 +43,7 @@ LOST_DISKS = ["lost-disks", "lost-disks-store"]
 PARTS += [name + S3 for name in LOST_DISKS]
 PARTS += ["doctor", "doctor-etcd" + S3, "doctor-datacoord"]
 PARTS += ["stalled-disks", "store-faults", "standalone-faults", "cluster-faults"]
+PARTS += [*host_loss.PARTS, "host-loss-own-clients"]
 # Steps that run only when they are asked for. They show that the recorded answers are right.
 MORE_PARTS = ["etcd", "etcd" + S3, "datacoords"]
 
@@ -156,10 +160,8 @@ def datacoord_problems(name, result):
     if not (result.deleted and result.flushes and result.compactions):
         yield f"{name}: no delete, no flush or no compaction was acknowledged: this proves nothing"
     for fault, gap in result.inserts.items():
-        # Nothing closes the connections of a frozen leader, so Milvus may wait until it resumes.
-        allowed = GAP + FROZEN if fault in ("frozen", "longest gap") else GAP
-        if gap > allowed:
-            yield f"{name}: {gap:.1f} s between two inserts ({fault}), and {allowed} s are allowed"
+        if gap > GAP:
+            yield f"{name}: {gap:.1f} s between two inserts ({fault}), and {GAP} s are allowed"
 
 
 def run_parts(options, folder):
@@ -179,6 +181,11 @@ def run_parts(options, folder):
         yield stall_disks(options, folder)
     if not options.minutes:
         return
+    for name in host_loss.PARTS:
+        if name in options.only:
+            yield host_loss.run_part(name, options, folder)
+    if "host-loss-own-clients" in options.only:
+        yield lose_leaders(options, folder)
     if "store-faults" in options.only:
         yield break_stores(options, folder)
     names = [name for name in FAULTS if f"{name}-faults" in options.only]
@@ -204,6 +211,7 @@ def main():
     parser.add_argument("--minio", required=True)
     minutes = "how long each setup has faults; 0: not at all"
     parser.add_argument("--minutes", type=float, default=5, help=minutes)
+    parser.add_argument("--silence", type=int, default=90, help="seconds for which a host is lost")
     only = f"parts to run, with commas between them: {','.join(PARTS)} (the default), {','.join(MORE_PARTS)}"
     parser.add_argument("--only", type=lambda text: text.split(","), default=PARTS, help=only)
     options = parser.parse_args()
@@ -211,6 +219,7 @@ def main():
         if name not in PARTS + MORE_PARTS:
             parser.error(f"there is no part {name!r}; the parts are {', '.join(PARTS + MORE_PARTS)}")
     logging.disable(logging.CRITICAL)
+    network.create()
     run_test("milvus-test", lambda folder: test(options, folder))
 
 

@@ -45,6 +45,8 @@ class Writers:
         self.missing = self.surplus = 0
         # Times of inserts, and of changes of metadata.
         self.inserts, self.changes = [], []
+        # Failed requests, each with the name of its method.
+        self.errors = []
         self.flushes = self.compactions = 0
         self.ended = threading.Event()
         works = [self.insert, self.count] + [self.change] * changes
@@ -68,7 +70,8 @@ class Writers:
         while not self.ended.is_set():
             try:
                 work()
-            except Exception:
+            except Exception as error:
+                self.errors.append((work.__name__, str(error)))
                 # What is not acknowledged may have failed.
                 self.ended.wait(0.02)
 

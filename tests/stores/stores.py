@@ -1,13 +1,15 @@
 """What etcd's clients can use on this machine: three replicas of Quorate, or three members of etcd."""
 import base64
+import contextlib
 import json
 import os
-import random
 import socket
 import ssl
 import subprocess
 import urllib.request
 
+import network
+from network import own_hosts
 from polling import until
 from processes import Process
 
@@ -19,20 +21,14 @@ ANSWER = 1
 ETCD, PEER, CLIENT, HEALTH = 53379, 53380, 53333, 53091
 
 
-def own_hosts(count):
-    """Loopback addresses that nothing else uses, so that any port is free."""
-    net = f"127.{random.randrange(1, 255)}.{random.randrange(256)}"
-    return [f"{net}.{number}" for number in range(1, count + 1)]
-
-
 class Certificates:
     """Made by `quorate certs` for some hosts and clients."""
 
-    def __init__(self, quorate, folder, hosts, clients):
+    def __init__(self, quorate, folder, hosts, clients, names=()):
         self.folder = folder
         self.ca = os.path.join(folder, "ca.pem")
         command = [quorate, "certs", f"--out={folder}", f"--hosts={','.join(hosts)}"]
-        command += [f"--client={client}" for client in clients]
+        command += [f"--client={client}" for client in clients] + [f"--names={name}" for name in names]
         subprocess.run(command, check=True, stdout=subprocess.DEVNULL)
 
     def of(self, name):
@@ -57,10 +53,12 @@ class Store:
             self.scheme, self.context = "https", ssl.create_default_context(cafile=certificates.ca)
             self.context.load_cert_chain(*certificates.of(client))
         self.endpoints = [f"{host}:{ETCD}" for host in self.hosts]
+        # The proxy that its clients use, if any.
+        self.sidecar = None
         self.members = []
         for host in self.hosts:
             name = f"{self.name}-{host}"
-            command = [binary, *self.arguments(host, os.path.join(folder, name))]
+            command = [*network.isolate(host), binary, *self.arguments(host, os.path.join(folder, name))]
             self.members.append(Process(command, os.path.join(folder, name + ".log")))
 
     def __enter__(self):
@@ -80,6 +78,19 @@ class Store:
 
     def form(self):
         """Makes one cluster of the members."""
+
+    @contextlib.contextmanager
+    def disconnected(self, member):
+        host = self.hosts[self.members.index(member)]
+        network.disconnect(host)
+        yield
+        network.reconnect(host)
+
+    @contextlib.contextmanager
+    def frozen(self, member):
+        member.freeze()
+        yield
+        member.thaw()
 
     def until_writable(self):
         # A write that deletes nothing.

@@ -292,18 +292,24 @@ fn malformed(error: &codec::CodecError) -> RPCError<TypeConfig> {
     RPCError::Network(NetworkError::new(error))
 }
 
-/// Whether the entries of a request directly follow the entry that it names as their predecessor.
-///
-/// openraft may purge log entries that a replication task still reads, when it has given up that task. The task
-/// then reads on after a gap, and a follower that received such entries would stop.
-fn follows_its_predecessor(request: &AppendEntriesRequest<TypeConfig>) -> bool {
-    let next = request
-        .prev_log_id
-        .map_or(0, |id| id.index.saturating_add(1));
-    request
-        .entries
-        .first()
-        .is_none_or(|first| first.log_id.index == next)
+/// Makes the check that tells, for each request of a stream, why neither it nor a later one may be sent.
+fn flaw_check() -> impl FnMut(&AppendEntriesRequest<TypeConfig>) -> Option<&'static str> {
+    let (mut last_commit, mut repeats) = (None, 0);
+    move |request| {
+        // openraft may purge entries that a stream still needs, and then sends empty requests without end. A regular
+        // empty request reports a new commit index, up to the entries that were sent.
+        let commit = request.leader_commit.min(request.prev_log_id);
+        let is_repeat = std::mem::replace(&mut last_commit, commit) == commit;
+        repeats = if is_repeat && request.entries.is_empty() {
+            repeats + 1
+        } else {
+            0
+        };
+        match repeats >= REPEATS_MAX {
+            true => Some(LOG_PURGED),
+            false => commits_a_later_term(request).then_some(LATER_TERM),
+        }
+    }
 }
 
 /// Whether a request says that entries of a later term than the sender's own are committed.
@@ -316,17 +322,8 @@ pub(crate) fn commits_a_later_term(request: &AppendEntriesRequest<TypeConfig>) -
     committed.is_some_and(|id| term_of(id) > request.vote.leader_id.term())
 }
 
-/// Why neither a request nor any later one of its stream must be sent.
-fn flaw(request: &AppendEntriesRequest<TypeConfig>) -> Option<&'static str> {
-    if !follows_its_predecessor(request) {
-        Some(LOG_PURGED)
-    } else if commits_a_later_term(request) {
-        Some(LATER_TERM)
-    } else {
-        None
-    }
-}
-
+/// Empty requests in a row that report nothing new, after which a stream ends.
+const REPEATS_MAX: u32 = 4;
 const LOG_PURGED: &str =
     "the log was purged while it was being sent; the follower needs newer entries or a snapshot";
 const LATER_TERM: &str = "a later term began while the log was being sent";
@@ -429,7 +426,11 @@ impl NetStreamAppend<TypeConfig> for RaftConnection {
             let (session, session_ended) = tokio::sync::oneshot::channel::<()>();
             let input = input.take_until(session_ended);
             let broken = Broken::default();
-            let found = broken.clone();
+            let (found, mut flaw) = (broken.clone(), flaw_check());
+            let input = input.take_while(move |request| {
+                let flaw = flaw(request).map(|flaw| found.get_or_init(|| flaw));
+                std::future::ready(flaw.is_none())
+            });
             let reached = Arc::new(AtomicU64::new(0));
             let begins = reached.clone();
             let (target, acks) = (self.target, self.acks.clone());
@@ -440,10 +441,6 @@ impl NetStreamAppend<TypeConfig> for RaftConnection {
                 if std::mem::take(is_first) {
                     let before = request.prev_log_id.map_or(0, |id| id.index);
                     begins.fetch_max(before, Ordering::Relaxed);
-                }
-                if let Some(flaw) = flaw(&request) {
-                    let _ = found.set(flaw);
-                    return std::future::ready(None);
                 }
                 let term = request.vote.leader_id.term();
                 sent.lock().push_back(sending.record_sent(term));
@@ -716,11 +713,16 @@ mod tests {
     }
 
     #[test]
-    fn a_gap_behind_the_predecessor_is_noticed() {
-        assert!(follows_its_predecessor(&request(Some(240), Some(241))));
-        assert!(follows_its_predecessor(&request(Some(240), None)));
-        assert!(follows_its_predecessor(&request(None, Some(0))));
-        assert!(!follows_its_predecessor(&request(Some(240), Some(260))));
-        assert!(!follows_its_predecessor(&request(None, Some(5))));
+    fn a_stream_whose_entries_are_purged_ends_and_commit_updates_do_not() {
+        let flaw = |commits: [u64; 6]| {
+            let requests = commits.map(|commit| AppendEntriesRequest {
+                leader_commit: Some(log_id(1, commit)),
+                ..request(Some(10), None)
+            });
+            requests.iter().find_map(flaw_check())
+        };
+        assert_eq!(flaw([5, 6, 7, 8, 9, 10]), None);
+        assert_eq!(flaw([50; 6]), Some(LOG_PURGED));
+        assert_eq!(flaw([50, 51, 52, 53, 54, 55]), Some(LOG_PURGED));
     }
 }

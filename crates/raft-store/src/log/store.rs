@@ -484,13 +484,17 @@ impl RaftLogReader<TypeConfig> for LogStore {
         self.read(from, to, None)
     }
 
-    /// If the entries asked for are purged, answers with the first that remain, so that the sender notices the gap. An
-    /// empty answer would mean "nothing to send": a replication task that openraft has given up would ask again for
-    /// ever, and block the task that follows it.
+    /// Returns nothing if `start` is purged, which happens to a replication stream that openraft has given up. openraft
+    /// would send later entries as if they followed the follower's last one.
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
-        let from = start.max(self.tail().first_index());
-        let to = end.saturating_add(from - start);
-        self.read(from, to, Some(self.shared.read_bytes))
+        let mut entries = self.read(start, end, Some(self.shared.read_bytes))?;
+        if entries
+            .first()
+            .is_some_and(|first| first.log_id.index != start)
+        {
+            entries.clear();
+        }
+        Ok(entries)
     }
 
     async fn entries_stream<RB>(

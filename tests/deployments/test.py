@@ -112,6 +112,12 @@ def survive_leader(case, replicas):
 def survive_host(case, replicas):
     """Returns the seconds from the loss of the leader's host until rows were inserted."""
     rows = collection("host")
+    # After a flush, the data node is known to watch the channels.
+    insert(rows, ROWS)
+    rows.flush(timeout=PATIENCE)
+    if not case.datacoord:
+        # Milvus's own DataCoord does not retry the etcd write that opens a segment (docs/sidecar.md).
+        insert(rows, 2 * ROWS)
     with find_leader(case, replicas).disconnected():
         began = time.monotonic()
         insert(rows, 0)

@@ -7,6 +7,7 @@ import os
 import time
 import urllib.request
 from dataclasses import dataclass, field
+from pathlib import Path
 
 import grpc
 from pymilvus import Collection, MilvusException, connections, utility
@@ -109,7 +110,7 @@ def survive_leader(case, replicas):
     return gap
 
 
-def survive_host(case, replicas):
+def survive_host(case, replicas, sidecar):
     """Returns the seconds from the loss of the leader's host until rows were inserted."""
     rows = collection("host")
     # After a flush, the data node is known to watch the channels.
@@ -118,10 +119,13 @@ def survive_host(case, replicas):
     if not case.datacoord:
         # Milvus's own DataCoord does not retry the etcd write that opens a segment (docs/sidecar.md).
         insert(rows, 2 * ROWS)
-    with find_leader(case, replicas).disconnected():
+    leader = find_leader(case, replicas)
+    with leader.disconnected():
         began = time.monotonic()
         insert(rows, 0)
         gap = time.monotonic() - began
+        reset = f"{leader.address}:2379 is not used: it does not respond"
+        until("the sidecar to reset the connections", lambda: reset in Path(sidecar.process.log).read_text())
         rows.flush(timeout=PATIENCE)
     assert gap <= GAP, f"an insert took {gap:.1f} s after the leader's host was lost"
     return gap
@@ -182,14 +186,15 @@ def run(name, options, directory):
     with containers.running(specs, options, directory) as running:
         ready = time.monotonic() - began
         replicas = [each for each in running.values() if each.spec.image.startswith("quorate") and each.spec.checks]
-        replicas = [each for each in replicas if not each.spec.name.endswith("sidecar")]
+        sidecar = next((each for each in replicas if each.spec.name.endswith("sidecar")), None)
+        replicas = [each for each in replicas if each is not sidecar]
         connections.connect(host=running["milvus"].address, port=19530, timeout=PATIENCE)
         try:
             gap = survive_leader(case, replicas)
             for replica in replicas:
                 replica.wait()
             if len(replicas) > 1:
-                print(f"{name}: inserts {survive_host(case, replicas):.1f} s after the leader's host was lost", flush=True)
+                print(f"{name}: inserts {survive_host(case, replicas, sidecar):.1f} s after the leader's host was lost", flush=True)
             if name.startswith("compose"):
                 restarts, seconds = survive_quorum(replicas, running["milvus"])
                 print(f"{name}: Milvus serves {seconds:.0f} s after a lost quorum returned, with {restarts} restarts", flush=True)

@@ -1,8 +1,10 @@
 """Each member's host goes silent in turn, and closes no connection, while Milvus inserts and searches."""
 import base64
+import itertools
 import time
 from collections import namedtuple
 
+from polling import until
 from setups import run
 from sidecar import HAProxy, Sidecar
 from stores import Store
@@ -44,13 +46,14 @@ class Clients(Writers):
 def sessions(store):
     """The session keys with their leases."""
     key, end = (base64.b64encode(text).decode() for text in (b"by-dev/meta/session/", b"by-dev/meta/session0"))
-    store.until_writable()
-    responses = (store.ask(host, "kv/range", key=key, range_end=end) for host in store.hosts)
-    return {(each["key"], each["lease"]) for each in next(filter(None, responses))["kvs"] if "lease" in each}
+    hosts = itertools.cycle(store.hosts)
+    response = until(lambda: store.ask(next(hosts), "kv/range", key=key, range_end=end), "the session keys")
+    return {(each["key"], each["lease"]) for each in response["kvs"] if "lease" in each}
 
 
 def observe(store, milvus, clients, victim, name, fault):
     """Runs a fault, prints its effect, and returns what is wrong."""
+    store.until_writable()
     before = sessions(store)
     first, clients.errors = len(clients.inserts) - 1, []
     fault()

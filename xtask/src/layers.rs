@@ -64,8 +64,20 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ),
     ("quorate-objects", &["quorate-rpc"]),
     (
+        "quorate-backup",
+        &[
+            "quorate-leadership",
+            "quorate-meta",
+            "quorate-objects",
+            "quorate-raft-store",
+            "quorate-replica",
+            "quorate-rpc",
+        ],
+    ),
+    (
         "quorate-coord",
         &[
+            "quorate-backup",
             "quorate-etcd",
             "quorate-etcd-server",
             "quorate-leadership",
@@ -81,6 +93,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     (
         "quorate-server",
         &[
+            "quorate-backup",
             "quorate-coord",
             "quorate-etcd",
             "quorate-etcd-server",
@@ -123,6 +136,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     (
         "quorate",
         &[
+            "quorate-backup",
             "quorate-bbolt",
             "quorate-binlog",
             "quorate-coord",

@@ -17,7 +17,6 @@ use tokio::sync::{Semaphore, watch};
 use tokio::time::Instant;
 
 use crate::alarm::{Alarm, Alarms};
-use crate::backup::{BackupError, SnapshotFolder};
 use crate::error::Result;
 use crate::leader::{self, Scope};
 use crate::loops;
@@ -26,6 +25,7 @@ use crate::outbound::DataNodes;
 use crate::outbound::objects::Objects;
 use crate::service::limits::{BULK_INSERTS_MAX, LONG_ANSWERS_MAX, WATCHES_MAX};
 use crate::settings::Settings;
+use quorate_backup::{BackupError, SnapshotFolder};
 
 /// One replica's coordinator.
 pub struct Coordinator {

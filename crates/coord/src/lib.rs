@@ -6,7 +6,6 @@
 //! effects.
 
 pub mod alarm;
-pub mod backup;
 pub mod coordinator;
 pub mod error;
 pub mod leader;

@@ -26,6 +26,14 @@ pub const COLUMN_STATS_FIELD: i64 = 0;
 /// The folders below the root that hold log files, index files and centroids.
 pub const FOLDERS: [&str; 6] = [INSERT, STATS, DELTA, BM25, index::FOLDER, centroids::FOLDER];
 
+/// Whether a name is that of an unfinished file, which a local store renames at the end.
+pub fn is_half_written(path: &str) -> bool {
+    path.rsplit('/')
+        .next()
+        .and_then(|name| name.split_once('#'))
+        .is_some_and(|(_, number)| !number.is_empty() && number.bytes().all(|b| b.is_ascii_digit()))
+}
+
 /// The path of a log file, by what it belongs to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum LogPath {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use object_store::memory::InMemory;
-use quorate_coord::backup::{
+use quorate_backup::{
     BackupRestoreError, Backups, Destination, InitialMember, RestorePoint, SnapshotFolder, Until,
     plan,
 };

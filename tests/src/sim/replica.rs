@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use object_store::memory::InMemory;
-use quorate_coord::backup::SnapshotFolder;
+use quorate_backup::SnapshotFolder;
 use quorate_coord::{CoordError, Coordinator};
 use quorate_meta::pb::Stamped;
 use quorate_raft_store::{MemDisk, Member, MemberId, open_mem};

@@ -13,11 +13,11 @@ use quorate_raft_store::types::payload_bytes;
 use quorate_raft_store::{Entry, EntryPayload, PieceHeader};
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::backup::{Archive, BackupError, PieceName, entry_ms};
 use crate::coordinator::Coordinator;
 use crate::error::{CoordError, Result};
 use crate::leader::Scope;
 use crate::metrics;
+use quorate_backup::{Archive, BackupError, PieceName, entry_ms};
 
 /// Time between two pieces under load. An election and an upload must fit into the rest of 5 s.
 const PERIOD: Duration = Duration::from_secs(2);

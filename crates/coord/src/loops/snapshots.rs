@@ -7,11 +7,11 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use crate::backup::{SnapshotName, due_in_ms, newest_ms, outdated};
 use crate::coordinator::Coordinator;
 use crate::error::{CoordError, Result};
 use crate::leader::{BackupProgress, Scope};
 use crate::metrics;
+use quorate_backup::{SnapshotName, due_in_ms, newest_ms, outdated};
 
 /// The pause after a failure doubles from the first to the second, but stays below the schedule's interval.
 const RETRY_MIN: Duration = Duration::from_secs(1);

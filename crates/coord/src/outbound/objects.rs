@@ -15,6 +15,7 @@ use futures::stream::BoxStream;
 use object_store::path::Path;
 use object_store::{ObjectStore, ObjectStoreExt};
 use quorate_objects::owner::MARKER;
+use quorate_objects::path::is_half_written;
 use quorate_objects::{BinlogError, ObjectStoreConfig, OwnerMarker, StoreOwner};
 use quorate_rpc::with_causes;
 use tokio::sync::mpsc;
@@ -206,14 +207,6 @@ fn failed(action: &'static str, path: &str, problem: impl ToString) -> ObjectsEr
         path: path.to_owned(),
         problem: problem.to_string(),
     }
-}
-
-/// Whether a name is that of an unfinished file, which a local store renames at the end.
-pub fn is_half_written(path: &str) -> bool {
-    path.rsplit('/')
-        .next()
-        .and_then(|name| name.split_once('#'))
-        .is_some_and(|(_, number)| !number.is_empty() && number.bytes().all(|b| b.is_ascii_digit()))
 }
 
 #[async_trait]

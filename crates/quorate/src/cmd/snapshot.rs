@@ -6,7 +6,7 @@ mod save;
 mod status;
 mod target;
 
-use quorate_coord::backup::{BackupError, SnapshotFile};
+use quorate_backup::{BackupError, SnapshotFile};
 use quorate_objects::ObjectStoreConfig;
 use quorate_raft_store::{SnapshotSummary, StateHash, TableHash};
 use quorate_replica::machine::table_name;

@@ -3,8 +3,8 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
+use quorate_backup::SnapshotFolder;
 use quorate_coord::alarm::Alarm;
-use quorate_coord::backup::SnapshotFolder;
 
 use crate::config::Config;
 use crate::host::Host;

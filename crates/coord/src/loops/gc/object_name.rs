@@ -5,7 +5,7 @@ use quorate_meta::SegmentId;
 use quorate_meta::plan::gc::ObjectRef;
 use quorate_objects::{CentroidsPath, IndexPath, LogPath};
 
-use crate::outbound::objects::is_half_written;
+use quorate_objects::path::is_half_written;
 
 /// What the name of an object says.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

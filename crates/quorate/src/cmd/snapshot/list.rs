@@ -2,7 +2,7 @@
 
 use std::time::{Duration, UNIX_EPOCH};
 
-use quorate_coord::backup::{Backups, ClusterBackup, KeptSnapshot, SnapshotFolder, Window};
+use quorate_backup::{Backups, ClusterBackup, KeptSnapshot, SnapshotFolder, Window};
 use quorate_objects::ObjectStoreConfig;
 use serde::Serialize;
 

@@ -2,9 +2,9 @@
 
 use std::path::PathBuf;
 
-use quorate_coord::backup::{
-    self, Backups, Destination, InitialMember, Position, RestorePlan, RestorePoint, RestoreSource,
-    RestoreStep, SnapshotFolder, Until,
+use quorate_backup::{
+    self as backup, Backups, Destination, InitialMember, Position, RestorePlan, RestorePoint,
+    RestoreSource, RestoreStep, SnapshotFolder, Until,
 };
 use quorate_objects::ObjectStoreConfig;
 use quorate_runtime::stderr::tell;

@@ -4,7 +4,7 @@ use std::io::{self, IsTerminal};
 
 use bytes::Bytes;
 use futures::Stream;
-use quorate_coord::backup::{SnapshotFile, send_snapshot};
+use quorate_backup::{SnapshotFile, send_snapshot};
 use quorate_objects::ObjectStoreConfig;
 
 use crate::error::CliError;

@@ -20,7 +20,6 @@ use quorate_replica::MetaMachine;
 use quorate_rpc::channel::check_address;
 
 use super::{BackupError, Position, SnapshotFile};
-use crate::wire::hex;
 
 /// Ids, data node ids and revisions that are skipped for replicas of earlier releases. Those of this release skip by the
 /// time.
@@ -203,8 +202,7 @@ fn cluster_id<'a>(
     if drill {
         hasher.update(DRILL_TICKET.as_bytes());
     }
-    let hash = hasher.finalize();
-    hex(&hash.as_bytes()[..16])
+    hasher.finalize().to_hex()[..32].to_owned()
 }
 
 /// The first log entry of the restored cluster. `state` is the snapshot's.

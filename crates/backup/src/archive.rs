@@ -80,7 +80,7 @@ impl PieceName {
 }
 
 /// The wall-clock time at which an entry was proposed; `None` for the few that have no time.
-pub(crate) fn entry_ms(entry: &Entry, clock_lead_ms: i64) -> Option<u64> {
+pub fn entry_ms(entry: &Entry, clock_lead_ms: i64) -> Option<u64> {
     let EntryPayload::Normal(payload) = &entry.payload else {
         return None;
     };
@@ -94,7 +94,7 @@ pub(crate) fn entry_ms(entry: &Entry, clock_lead_ms: i64) -> Option<u64> {
 
 impl SnapshotFolder {
     /// The archive of a cluster.
-    pub(crate) fn archive(&self, cluster_id: &str) -> Archive {
+    pub fn archive(&self, cluster_id: &str) -> Archive {
         Archive {
             folder: self.clone(),
             cluster_id: cluster_id.to_owned(),
@@ -165,7 +165,7 @@ impl SnapshotFolder {
 
 /// The pieces of one cluster.
 #[derive(Clone, Debug)]
-pub(crate) struct Archive {
+pub struct Archive {
     folder: SnapshotFolder,
     cluster_id: String,
 }

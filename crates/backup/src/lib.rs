@@ -8,21 +8,18 @@ mod replay;
 mod restore;
 mod windows;
 
-pub use archive::PieceName;
-pub(crate) use archive::{Archive, entry_ms};
+pub use archive::{Archive, PieceName, entry_ms};
 pub use file::{SnapshotFile, send_snapshot};
-pub use folder::{KeptSnapshot, SnapshotFolder, SnapshotName};
-pub(crate) use folder::{due_in_ms, newest_ms, outdated};
+pub use folder::{KeptSnapshot, SnapshotFolder, SnapshotName, due_in_ms, newest_ms, outdated};
 pub use replay::{Replayed, RestorePoint, RestoreStep};
 pub use restore::{
     BackupRestoreError, Destination, InitialMember, RestorePlan, RestoreSource, plan, restore,
 };
 pub use windows::{Backups, ClusterBackup, Position, Until, Window};
 
+use quorate_leadership::CoordError;
 use quorate_objects::BinlogError;
 use quorate_rpc::with_causes;
-
-use crate::error::CoordError;
 
 /// Why a file of a backup cannot be written, read or listed.
 #[derive(Debug, thiserror::Error)]

@@ -11,8 +11,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use nix::fcntl::{PosixFadviseAdvice, posix_fadvise};
-
-use crate::outbound::objects::is_half_written;
+use quorate_objects::path::is_half_written;
 
 /// A file that is being written. If it is dropped before it is complete, what was written is deleted.
 #[derive(Debug)]

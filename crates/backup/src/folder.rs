@@ -152,7 +152,7 @@ impl SnapshotFolder {
     ///
     /// # Errors
     /// The folder cannot be read, or a file in it cannot be deleted.
-    pub(crate) async fn delete_unfinished(
+    pub async fn delete_unfinished(
         &self,
         cluster_id: &str,
         before_ms: u64,
@@ -172,11 +172,7 @@ impl SnapshotFolder {
 
 /// A cluster's own snapshots beyond the newest `keep`. The log index says which ones are newest, because a clock may
 /// have been wrong. Other clusters' snapshots are never among them.
-pub(crate) fn outdated<'a>(
-    kept: &'a [KeptSnapshot],
-    cluster_id: &str,
-    keep: usize,
-) -> Vec<&'a str> {
+pub fn outdated<'a>(kept: &'a [KeptSnapshot], cluster_id: &str, keep: usize) -> Vec<&'a str> {
     let mut own: Vec<(u64, u64, &str)> = kept
         .iter()
         .filter_map(|file| {
@@ -190,7 +186,7 @@ pub(crate) fn outdated<'a>(
 }
 
 /// When the newest snapshot of a cluster was taken, in milliseconds since the Unix epoch.
-pub(crate) fn newest_ms(kept: &[KeptSnapshot], cluster_id: &str) -> Option<u64> {
+pub fn newest_ms(kept: &[KeptSnapshot], cluster_id: &str) -> Option<u64> {
     kept.iter()
         .filter_map(|file| file.of.as_ref())
         .filter(|of| of.cluster_id == cluster_id)
@@ -199,12 +195,7 @@ pub(crate) fn newest_ms(kept: &[KeptSnapshot], cluster_id: &str) -> Option<u64> 
 }
 
 /// How long until the next snapshot of a cluster is due, in milliseconds.
-pub(crate) fn due_in_ms(
-    kept: &[KeptSnapshot],
-    cluster_id: &str,
-    interval_ms: u64,
-    now_ms: u64,
-) -> u64 {
+pub fn due_in_ms(kept: &[KeptSnapshot], cluster_id: &str, interval_ms: u64, now_ms: u64) -> u64 {
     match newest_ms(kept, cluster_id) {
         None => 0,
         // A clock that was ahead when it was taken delays the next one by one interval at most.

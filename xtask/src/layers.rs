@@ -69,9 +69,11 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "quorate-leadership",
             "quorate-meta",
             "quorate-objects",
+            "quorate-planted",
             "quorate-raft-store",
             "quorate-replica",
             "quorate-rpc",
+            "quorate-runtime",
         ],
     ),
     (
@@ -187,6 +189,7 @@ const TESTS: &str = "quorate-tests";
 const UNREACHABLE: &[(&str, &[&str])] = &[
     ("quorate-meta", EFFECTS),
     ("quorate-etcd", EFFECTS),
+    ("quorate-backup", &["quorate-coord"]),
     ("quorate-server", FILE_FORMATS),
 ];
 
@@ -219,6 +222,7 @@ const EFFECTS: &[&str] = &[
 
 /// Packages that only some crates may use directly.
 const KEPT_INSIDE: &[(&str, &[&str])] = &[
+    ("age", &["quorate-backup"]),
     ("fst", &["quorate-index"]),
     ("hnsw_rs", &["quorate-index"]),
     // Nobody records a metric that is not declared.

@@ -3,32 +3,35 @@
 //! The cluster ID, node IDs, membership and first log entry are derived only from the restored state, the member list
 //! and the token, so the members do not need to communicate.
 
+mod point;
+mod replay;
+mod survivor;
+mod verify;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate_meta::command::{Command, encode_entry, unfenced};
-use quorate_meta::feature::RESTORE_BY_TIME;
-use quorate_meta::model::restore::{DRILL_TICKET, ORIGIN_TICKET, RESTORE_TICKET};
+use quorate_meta::command::{encode_entry, unfenced};
 use quorate_meta::{State, Ts, pb};
 use quorate_raft_store::{
     DataDirIdentity, FORMAT_VERSION, MemDisk, Member, MemberId, Membership, Options, Payload,
-    Restore, RestoreError, Restored, SnapshotSummary,
+    Restore, RestoreError, SnapshotSummary,
 };
 use quorate_replica::MetaMachine;
 use quorate_rpc::channel::check_address;
 
-use super::{BackupError, Position, SnapshotFile};
+use crate::catalog::{Position, Unrestorable};
+use crate::error::BackupError;
+use crate::target::SnapshotFile;
+pub use point::RestorePoint;
+pub use replay::{Replayed, RestoreStep};
+pub use survivor::{Newest, Survivor};
+pub use verify::{Verification, verify};
 
-/// Ids, data node ids and revisions that are skipped for replicas of earlier releases. Those of this release skip by the
-/// time.
-const IDS_BURNT: u64 = 1 << 40;
-const NODE_IDS_BURNT: u64 = 1 << 20;
-const REVISIONS_BURNT: u64 = 1_000_000_000;
-/// Milliseconds by which a cluster's timestamps may be ahead of its clock: the window on the log, and the lead of a
-/// leader that is asked for many. Leaders start at their own time or after this, whichever is later.
-const CLOCK_LEAD_MS: u64 = 2000;
+/// The block cache of a test restore, which may share a replica's memory limit.
+const SCRATCH_CACHE_BYTES: usize = 8 << 20;
 
 /// One member the restored cluster begins with.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -37,7 +40,7 @@ pub struct InitialMember {
     pub name: String,
     /// Address for the other members.
     pub peer_addr: String,
-    /// Address for clients.
+    /// Address for clients. It may be empty, because a member publishes it when it starts.
     pub client_addr: String,
 }
 
@@ -50,20 +53,15 @@ pub enum BackupRestoreError {
     /// The file cannot be read.
     #[error(transparent)]
     File(#[from] BackupError),
-    /// The folder cannot be used, or the disk failed.
+    /// The directory cannot be used, or the disk failed.
     #[error(transparent)]
-    Folder(#[from] RestoreError),
+    Directory(#[from] RestoreError),
     /// The file has changed since it was verified.
     #[error("{0} changed while it was being read; try again")]
     Changed(String),
-    /// The backup target does not have the state that was asked for.
-    #[error("{problem}; nothing was restored{}", latest.map_or_else(String::new, |it| format!(". The latest restorable state is at {it}: use --until {}", it.index)))]
-    Backup {
-        /// Why not.
-        problem: String,
-        /// The latest state that it has.
-        latest: Option<Position>,
-    },
+    /// The backup target does not have the requested state.
+    #[error(transparent)]
+    Unrestorable(#[from] Unrestorable),
 }
 
 /// The state with which a restored cluster begins.
@@ -92,8 +90,8 @@ impl From<&SnapshotSummary> for RestoreSource {
 }
 
 impl RestoreSource {
-    /// A state at a backup target. It is the same whichever snapshot leads to it.
-    pub(super) fn archived(cluster_id: &str, position: Position) -> Self {
+    /// A state in a cluster's log. It is the same whichever snapshot leads to it.
+    fn logged(cluster_id: &str, position: Position) -> Self {
         let name = format!("{cluster_id} {} {}", position.index, position.ms);
         Self {
             cluster_id: cluster_id.to_owned(),
@@ -108,6 +106,8 @@ impl RestoreSource {
 pub enum Destination<'a> {
     /// An empty data directory.
     Directory(&'a Path),
+    /// An empty directory for a test restore, which uses little memory.
+    Scratch(&'a Path),
     /// An empty simulated disk.
     Simulated(&'a Arc<MemDisk>),
 }
@@ -120,10 +120,15 @@ pub struct RestorePlan {
     /// This member.
     pub node_id: MemberId,
     membership: Membership,
-    /// The snapshot's cluster and time.
-    origin: String,
-    created_ms: u64,
-    ticket: &'static str,
+    source: RestoreSource,
+    is_drill: bool,
+}
+
+/// What a restored state contains, as far as the operator's next steps depend on it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RestoredState {
+    /// The original cluster had files in an object store.
+    pub uses_object_store: bool,
 }
 
 /// Plans the member called `own` in a cluster of `members` with the state of `source`. The token distinguishes
@@ -142,12 +147,14 @@ pub fn plan(
     let wrong = |problem: String| Err(BackupRestoreError::Members(problem));
     let mut seen = BTreeSet::new();
     for member in members {
-        for address in [&member.peer_addr, &member.client_addr] {
+        let client = Some(&member.client_addr).filter(|address| !address.is_empty());
+        let addresses = [&member.peer_addr].into_iter().chain(client);
+        for address in addresses.clone() {
             if let Err(error) = check_address(address) {
                 return wrong(error.to_string());
             }
         }
-        for once in [&member.name, &member.peer_addr, &member.client_addr] {
+        for once in [&member.name].into_iter().chain(addresses) {
             if !seen.insert(once) {
                 return wrong(format!("{once} appears twice in the member list"));
             }
@@ -170,7 +177,6 @@ pub fn plan(
         })
         .collect();
     let voters: BTreeSet<MemberId> = nodes.keys().copied().collect();
-    let ticket = if drill { DRILL_TICKET } else { RESTORE_TICKET };
     let cluster_id = cluster_id(&source.id, nodes.values(), token, drill);
     let membership = Membership::new(vec![voters], nodes)
         .map_err(|error| BackupRestoreError::Members(error.to_string()))?;
@@ -178,9 +184,8 @@ pub fn plan(
         cluster_id,
         node_id,
         membership,
-        origin: source.cluster_id.clone(),
-        created_ms: source.position.ms,
-        ticket,
+        source: source.clone(),
+        is_drill: drill,
     })
 }
 
@@ -191,7 +196,7 @@ fn cluster_id<'a>(
     drill: bool,
 ) -> String {
     // The key changes with the first entry, so that members with different entries never form one cluster.
-    let mut hasher = blake3::Hasher::new_derive_key("quorate 2026 id of a restored cluster, 2");
+    let mut hasher = blake3::Hasher::new_derive_key("quorate 2026 id of a restored cluster, 3");
     hasher.update(snapshot);
     let addresses = members.flat_map(|member| [&member.peer_addr, &member.client_addr]);
     for part in std::iter::once(token).chain(addresses.map(String::as_str)) {
@@ -199,46 +204,39 @@ fn cluster_id<'a>(
         hasher.update(part.as_bytes());
     }
     // A drill begins with another log entry, so its members must not form one cluster with those of a real restore.
-    if drill {
-        hasher.update(DRILL_TICKET.as_bytes());
-    }
+    hasher.update(&[drill.into()]);
     hasher.finalize().to_hex()[..32].to_owned()
 }
 
 /// The first log entry of the restored cluster. `state` is the snapshot's.
 fn first_entry(state: &State, plan: &RestorePlan) -> Bytes {
-    // A constant skip could take a cluster that was restored before beyond the numbers that follow from the time.
-    let skip = |count| {
-        if state.feature_level() < RESTORE_BY_TIME {
-            count
-        } else {
-            1
-        }
+    let RestoreSource {
+        cluster_id,
+        position,
+        ..
+    } = &plan.source;
+    let source = pb::Ancestor {
+        cluster_id: cluster_id.clone(),
+        index: position.index,
     };
-    let restore = Command::RestoreCluster(pb::RestoreCluster {
-        ids_burnt: skip(IDS_BURNT),
-        node_ids_burnt: skip(NODE_IDS_BURNT),
-        clock_bound: Ts::from_ms(plan.created_ms.saturating_add(CLOCK_LEAD_MS)).0,
-        gc_ticket: plan.ticket.to_owned(),
-        revisions_burnt: skip(REVISIONS_BURNT),
-    });
-    let created = Ts::from_ms(plan.created_ms);
-    let origin = Command::PauseGc(pb::PauseGc {
-        ticket: format!("{ORIGIN_TICKET}{}", plan.origin),
-        collection_id: 0,
-        until: created.max(state.now()).plus_ms(1).0,
-    });
-    encode_entry(vec![unfenced(created, restore), unfenced(created, origin)])
+    let taken_at = Ts::from_ms(position.ms);
+    let commands = state.beginning_of_restore(source, taken_at, plan.is_drill);
+    encode_entry(
+        commands
+            .into_iter()
+            .map(|it| unfenced(taken_at, it))
+            .collect(),
+    )
 }
 
 /// A member that is being restored.
-pub(super) struct Restoring {
-    pub member: Restore<MetaMachine>,
+struct Restoring {
+    member: Restore<MetaMachine>,
     machine: Arc<MetaMachine>,
 }
 
 impl Restoring {
-    pub fn begin(plan: &RestorePlan, destination: Destination<'_>) -> Result<Self, RestoreError> {
+    fn begin(plan: &RestorePlan, destination: Destination<'_>) -> Result<Self, RestoreError> {
         let machine = Arc::new(MetaMachine::new());
         machine.checks().disable();
         let identity = DataDirIdentity {
@@ -250,6 +248,13 @@ impl Restoring {
             Destination::Directory(path) => {
                 Restore::begin(path, identity, machine.clone(), &Options::default())?
             }
+            Destination::Scratch(path) => {
+                let options = Options {
+                    block_cache_bytes: SCRATCH_CACHE_BYTES,
+                    ..Options::default()
+                };
+                Restore::begin(path, identity, machine.clone(), &options)?
+            }
             Destination::Simulated(disk) => {
                 Restore::begin_mem(disk, plan.node_id, machine.clone())?
             }
@@ -257,11 +262,15 @@ impl Restoring {
         Ok(Self { member, machine })
     }
 
-    pub async fn finish(self, plan: &RestorePlan) -> Result<Restored, RestoreError> {
+    async fn finish(self, plan: &RestorePlan) -> Result<RestoredState, RestoreError> {
         let first = || Payload(first_entry(&self.machine.read(), plan));
         self.member
             .finish_with(plan.membership.clone(), first)
-            .await
+            .await?;
+        let state = self.machine.read();
+        Ok(RestoredState {
+            uses_object_store: state.store_id() != 0 || state.counts().segments > 0,
+        })
     }
 }
 
@@ -269,14 +278,14 @@ impl Restoring {
 /// number of bytes that were read so far, and the size of the file.
 ///
 /// # Errors
-/// The folder is not empty, the file has changed, or the disk failed. The folder is then left as it was.
-pub async fn restore(
+/// The directory is not empty, the file has changed, or the disk failed. The directory is then left as it was.
+pub async fn restore_file(
     file: &SnapshotFile,
     last: &Bytes,
     plan: &RestorePlan,
     data_dir: &Path,
     each: impl FnMut(u64, u64),
-) -> Result<Restored, BackupRestoreError> {
+) -> Result<RestoredState, BackupRestoreError> {
     let mut restoring = Restoring::begin(plan, Destination::Directory(data_dir))?;
     let taken = file
         .read_all(each, |frame| restoring.member.push(frame))
@@ -294,7 +303,7 @@ mod tests {
     use super::*;
 
     fn snapshot(index: u8) -> RestoreSource {
-        RestoreSource::archived(
+        RestoreSource::logged(
             "old",
             Position {
                 index: index.into(),

@@ -28,8 +28,14 @@ pub enum Alarm {
     FilesMissing,
     /// The backup lacks writes that are no longer recent.
     BackupBehind,
-    /// This replica belongs to no cluster, and its backup target has the archive of one.
+    /// This replica belongs to no cluster, and its backup target has the backup of one or cannot be listed.
     BackupFound,
+    /// This replica could not continue the cluster's backup as the leader.
+    BackupTarget,
+    /// The target also has the backup of a cluster that this one does not replace.
+    BackupForeign,
+    /// The last test restore failed.
+    BackupUnverified,
     /// Too few data nodes take work.
     FewDataNodes,
     /// Data nodes are much slower than others, or than before.
@@ -64,7 +70,7 @@ pub enum Alarm {
 
 impl Alarm {
     /// All alarms.
-    pub const ALL: [Self; 25] = [
+    pub const ALL: [Self; 28] = [
         Self::DiskLow,
         Self::DiskSlow,
         Self::ReadOnly,
@@ -75,6 +81,9 @@ impl Alarm {
         Self::FilesMissing,
         Self::BackupBehind,
         Self::BackupFound,
+        Self::BackupTarget,
+        Self::BackupForeign,
+        Self::BackupUnverified,
         Self::FewDataNodes,
         Self::SlowDataNodes,
         Self::SlowObjectStore,
@@ -101,6 +110,8 @@ impl Alarm {
                 | Self::StoreForeign
                 | Self::FilesMissing
                 | Self::BackupBehind
+                | Self::BackupForeign
+                | Self::BackupUnverified
                 | Self::FewDataNodes
                 | Self::SlowDataNodes
                 | Self::SlowObjectStore
@@ -140,6 +151,9 @@ impl Alarm {
             Self::FilesMissing => "files-missing",
             Self::BackupBehind => "backup-behind",
             Self::BackupFound => "backup-found",
+            Self::BackupTarget => "backup-target",
+            Self::BackupForeign => "backup-foreign",
+            Self::BackupUnverified => "backup-unverified",
             Self::Task => "task",
         }
     }

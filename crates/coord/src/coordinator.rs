@@ -1,10 +1,11 @@
 //! A replica's coordinator, independent of networking: the entry point for the gRPC services, the simulation and tests.
 
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
 use parking_lot::RwLockReadGuard;
+use quorate_backup::Backup;
 use quorate_etcd_server::EtcdServer;
 use quorate_leadership::{Epoch, Loops, Node, Subsystem};
 use quorate_meta::State;
@@ -25,7 +26,6 @@ use crate::outbound::DataNodes;
 use crate::outbound::objects::Objects;
 use crate::service::limits::{BULK_INSERTS_MAX, LONG_ANSWERS_MAX, WATCHES_MAX};
 use crate::settings::Settings;
-use quorate_backup::{BackupError, SnapshotFolder};
 
 /// One replica's coordinator.
 pub struct Coordinator {
@@ -33,11 +33,10 @@ pub struct Coordinator {
     settings: watch::Sender<Arc<Settings>>,
     node: Arc<Node>,
     etcd: Arc<EtcdServer>,
+    backup: Arc<Backup>,
     data_nodes: Arc<dyn DataNodes>,
     root_coord: Arc<dyn RootCoord>,
     objects: Option<Arc<dyn Objects>>,
-    /// Opened on first use: a drill must not touch it, and a target that is down must not keep a replica from starting.
-    backup_target: OnceLock<SnapshotFolder>,
     alarms: Arc<Alarms>,
     scope: ArcSwapOption<Scope>,
     /// One permit for each long answer that may be made at a time.
@@ -75,13 +74,18 @@ impl Coordinator {
         let settings = parts.settings;
         let node = Node::new(settings.leadership(), parts.consensus, parts.clocks);
         let etcd = EtcdServer::new(settings.etcd.clone(), node.clone());
+        let backup = Backup::new(
+            settings.backup.clone(),
+            node.clone(),
+            parts.background.clone(),
+        );
         let coordinator = Arc::new_cyclic(|own| Self {
             node: node.clone(),
             etcd: etcd.clone(),
+            backup: backup.clone(),
             data_nodes: Arc::new(MilvusNodes::new(parts.data_nodes, own.clone())),
             root_coord: parts.root_coord,
             objects: parts.objects,
-            backup_target: OnceLock::new(),
             alarms: parts.alarms,
             background: parts.background,
             scope: ArcSwapOption::empty(),
@@ -90,7 +94,7 @@ impl Coordinator {
             imports: Arc::new(Semaphore::new(BULK_INSERTS_MAX)),
             settings: watch::Sender::new(Arc::new(settings)),
         });
-        node.start(vec![etcd, coordinator.clone()]);
+        node.start(vec![etcd, backup, coordinator.clone()]);
         coordinator
     }
 
@@ -109,6 +113,11 @@ impl Coordinator {
         &self.etcd
     }
 
+    /// This replica's backup subsystem. Garbage collection keeps the files that the backup needs.
+    pub fn backup(&self) -> &Arc<Backup> {
+        &self.backup
+    }
+
     /// The current settings. Whoever works in rounds reads them anew in each.
     pub fn settings(&self) -> Arc<Settings> {
         Arc::clone(&self.settings.borrow())
@@ -118,6 +127,7 @@ impl Coordinator {
     pub fn apply_settings(&self, settings: Settings) {
         self.node.apply_settings(settings.leadership());
         self.etcd.apply_settings(settings.etcd.clone());
+        self.backup.apply_settings(settings.backup.clone());
         self.settings.send_replace(Arc::new(settings));
         self.wakes().wake_all();
     }
@@ -167,21 +177,6 @@ impl Coordinator {
     /// The data nodes' object store, if there is one.
     pub fn objects(&self) -> Option<&Arc<dyn Objects>> {
         self.objects.as_ref()
-    }
-
-    /// The directory or bucket of `quorate.snapshot.target`.
-    pub(crate) fn backup_target(&self) -> std::result::Result<&SnapshotFolder, BackupError> {
-        if let Some(target) = self.backup_target.get() {
-            return Ok(target);
-        }
-        let settings = self.settings();
-        let opened = SnapshotFolder::from_config(&settings.snapshot.store(&settings.object_store))?;
-        Ok(self.backup_target.get_or_init(|| opened))
-    }
-
-    /// Uses a store that is open already as `quorate.snapshot.target`. Call it before this replica leads.
-    pub fn set_backup_target(&self, target: SnapshotFolder) {
-        self.backup_target.get_or_init(|| target);
     }
 
     /// Where alarms are switched on and off.

@@ -1,6 +1,5 @@
 //! The DataCoord's in-memory state, which exists only while this replica is the leader.
 
-mod backup_progress;
 pub mod grants;
 mod move_monitor;
 mod node_shortage;
@@ -10,7 +9,6 @@ mod scope;
 mod speed_monitor;
 mod ticked_channels;
 
-pub(crate) use backup_progress::BackupProgress;
 pub use move_monitor::MoveMonitor;
 pub use node_shortage::{ShortageMonitor, advice};
 pub use order_failures::{NodeOrder, OrderFailures};

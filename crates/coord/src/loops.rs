@@ -2,7 +2,6 @@
 //! effects. A wakeup does not say what changed. Nothing is retried within a round: the next round is the retry.
 
 mod announce;
-mod archive;
 pub(crate) mod balance;
 mod channels;
 mod checks;
@@ -15,7 +14,6 @@ mod segments;
 pub(crate) use channels::next_owner;
 pub(crate) use segments::{SWEEP as SEGMENTS_SWEEP, is_due, reason_to_seal, seal_of};
 mod slow_scan;
-mod snapshots;
 mod stalls;
 mod tombstones;
 mod unsettled_channels;
@@ -79,12 +77,6 @@ pub(crate) fn add_all(coordinator: &Arc<Coordinator>, scope: &Arc<Scope>, loops:
     );
     add_outbound!(add_settled, "milvus-stuck", milvus::stuck::run);
     add_outbound!(add, "root-coord", milvus::root_coord::follow::run);
-    if let Some(interval) = coordinator.settings().snapshot.interval() {
-        add_outbound!(add, "archive", archive::run);
-        add_outbound!(add, "snapshots", move |coordinator, scope| {
-            snapshots::run(coordinator, scope, interval)
-        });
-    }
 }
 
 /// Runs a loop unless the cluster is a drill. A drill ends when it adopts an object store.

@@ -190,43 +190,6 @@ declare! {
         question: "How many objects does garbage collection delete?",
         labels: [],
     });
-
-    /// Scheduled snapshots that were not saved.
-    pub(crate) static SNAPSHOT_FAILURES: Counter = Counter::new(Metric {
-        name: "quorate_snapshot_failures_total",
-        text: "Scheduled snapshots that could not be saved",
-        publisher: Publisher::ReplicaThatLed,
-        unit: "snapshots",
-        question: "Are scheduled snapshots saved? Counts every failed attempt",
-        labels: [],
-    });
-
-    pub(crate) static ARCHIVE_BYTES: Counter = Counter::new(Metric {
-        name: "quorate_backup_archived_bytes_total",
-        text: "Bytes of log pieces written to the backup target",
-        publisher: Publisher::ReplicaThatLed,
-        unit: "bytes",
-        question: "How fast does the log archive grow?",
-        labels: [],
-    });
-
-    pub(crate) static ARCHIVE_FAILURES: Counter = Counter::new(Metric {
-        name: "quorate_backup_failures_total",
-        text: "Failed attempts to archive the log",
-        publisher: Publisher::ReplicaThatLed,
-        unit: "attempts",
-        question: "Does the backup target reject requests? The leader retries every second",
-        labels: [],
-    });
-
-    pub(crate) static ARCHIVE_GAPS: Counter = Counter::new(Metric {
-        name: "quorate_backup_gaps_total",
-        text: "Gaps in the log archive",
-        publisher: Publisher::ReplicaThatLed,
-        unit: "gaps",
-        question: "How often did the archive restart with a new snapshot? States inside a gap cannot be restored",
-        labels: [],
-    });
 }
 
 /// All metrics of the coordinator, whoever publishes them.
@@ -234,6 +197,7 @@ pub fn declared() -> impl Iterator<Item = &'static Declared> {
     [
         quorate_leadership::METRICS,
         WHILE_LEADING,
+        quorate_backup::METRICS,
         cluster::METRICS,
         collections::METRICS,
         flushes::METRICS,

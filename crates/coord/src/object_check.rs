@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
-use quorate_meta::{RejectReason, SegmentId};
+use quorate_meta::{RejectReason, SegmentId, State};
 use quorate_objects::LogPath;
 use quorate_rpc::proto::quorate::admin::{
     CheckObjectsRequest, CheckObjectsResponse, CollectionBytes, DamagedSegment,
@@ -33,9 +33,27 @@ pub(crate) struct ObjectFindings {
     damaged: Mutex<BTreeMap<SegmentId, DamagedSegment>>,
     /// Every segment was checked, and `damaged` had room for all findings.
     is_complete: AtomicBool,
+    /// The previous leader had found damage, and this one has not checked every segment yet.
+    is_inherited: AtomicBool,
 }
 
 impl ObjectFindings {
+    /// The findings of a new leader. The state has its predecessor's alarms, but not the damaged segments.
+    pub fn inherited(state: &State) -> Self {
+        let mut alarms = state.noted_replicas().iter().flat_map(|note| &note.alarms);
+        Self {
+            is_inherited: alarms
+                .any(|it| it.name == Alarm::FilesMissing.name())
+                .into(),
+            ..Self::default()
+        }
+    }
+
+    /// Whether the damage that the previous leader found still has to be checked.
+    pub fn is_inherited(&self) -> bool {
+        self.is_inherited.load(Ordering::Relaxed)
+    }
+
     /// What is wrong with a segment's files; empty if nothing is known.
     pub fn problem(&self, segment: SegmentId) -> String {
         self.damaged
@@ -58,7 +76,10 @@ impl ObjectFindings {
     /// The text of the alarm.
     pub fn alarm(&self) -> Option<String> {
         let damaged = self.damaged.lock();
-        let first = damaged.values().next()?;
+        let Some(first) = damaged.values().next() else {
+            let text = "the previous leader found missing or truncated files, and this leader is checking them again";
+            return self.is_inherited().then(|| text.to_owned());
+        };
         Some(format!(
             "files of {} segment(s) are missing or truncated, so orphan deletion is suspended; segment {}: {}. \
              `quorate check --objects` lists them",
@@ -129,6 +150,8 @@ impl Coordinator {
                 let findings = &scope.object_findings;
                 let has_room = findings.damaged.lock().len() < DAMAGED_MAX;
                 findings.is_complete.store(has_room, Ordering::Relaxed);
+                findings.is_inherited.store(false, Ordering::Relaxed);
+                self.report_findings(scope);
                 return Ok(());
             }
             after_segment_id = page.next;
@@ -200,11 +223,16 @@ impl Coordinator {
         }
         page.collections = collections.into_values().collect();
         scope.object_findings.replace(&checked, &page.damaged);
+        self.report_findings(scope);
+        Ok(page)
+    }
+
+    /// Raises or clears the alarm.
+    pub(crate) fn report_findings(&self, scope: &Scope) {
         if !scope.cancel.is_cancelled() {
             self.alarms()
                 .set(Alarm::FilesMissing, scope.object_findings.alarm());
         }
-        Ok(page)
     }
 
     async fn file_states(&self, files: Vec<ExpectedFile>) -> Result<BTreeMap<String, FileState>> {
@@ -247,9 +275,14 @@ impl Coordinator {
             else {
                 continue;
             };
+            // A build records only the sum of its sizes. Quorate's data nodes write one file.
+            let bytes = match built.paths.len() {
+                1 if !is_milvus => built.serialized_bytes.max(1),
+                _ => 1,
+            };
             let expected = |path: &String| ExpectedFile {
                 path: below_root(path).to_owned(),
-                size: ExpectedSize::AtLeast(1),
+                size: ExpectedSize::AtLeast(bytes),
                 index: Some(index.name.clone()),
             };
             files.extend(built.paths.iter().map(expected));

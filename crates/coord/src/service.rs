@@ -24,7 +24,6 @@ mod reasons;
 mod running_out;
 pub(crate) mod save;
 mod segment_state;
-mod snapshot;
 mod statistics;
 mod system_info;
 mod ticks;
@@ -34,7 +33,6 @@ mod tokens;
 pub use audit::trail_text;
 pub use handoff::HandoffStream;
 pub use running_out::Deadline;
-pub use snapshot::SnapshotStream;
 pub(crate) use system_info::NodeInfos;
 pub use system_info::resident_bytes;
 

@@ -1,11 +1,11 @@
 //! The coordinator's settings. The server fills them from the settings file.
 
 mod gc;
-mod snapshot;
 mod work;
 
 use std::time::Duration;
 
+use quorate_backup::BackupSettings;
 use quorate_etcd_server::EtcdSettings;
 use quorate_leadership::LeadershipSettings;
 use quorate_meta::plan;
@@ -14,7 +14,6 @@ use quorate_objects::ObjectStoreConfig;
 use crate::milvus::Mode;
 
 pub use gc::GcConfig;
-pub use snapshot::SnapshotConfig;
 pub use work::{CompactionConfig, WorkConfig};
 
 /// All settings of the coordinator.
@@ -24,8 +23,8 @@ pub struct Settings {
     pub policy: LeaderPolicy,
     /// Where the data nodes' files are, for garbage collection.
     pub object_store: ObjectStoreConfig,
-    /// Snapshots that are kept outside the cluster.
-    pub snapshot: SnapshotConfig,
+    /// The backup.
+    pub backup: BackupSettings,
     /// The etcd server.
     pub etcd: EtcdSettings,
     /// Whether this cluster is Milvus's DataCoord.

@@ -1,5 +1,6 @@
 //! MVCC compaction: history up to a revision becomes unreadable immediately, and is then deleted in small batches.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use quorate_etcd::log::answer::Answer;
@@ -15,6 +16,9 @@ use quorate_leadership::CoordError;
 
 /// How long a `physical` compaction may wait until all that it has forgotten is deleted.
 const DELETED_TIMEOUT: Duration = Duration::from_secs(600);
+
+/// History of this size is kept however full the disks are, so that watches can resume.
+const HISTORY_BYTES_MIN: u64 = 16 << 20;
 
 /// Signals between the loop that deletes history and the calls that wait for it.
 #[derive(Debug)]
@@ -35,6 +39,18 @@ impl Default for HistorySignals {
 }
 
 impl EtcdServer {
+    /// Limits history to half of `spare_bytes`, the space that the fullest disk has left before it rejects writes. The
+    /// other half is for the copies that snapshots and RocksDB's compactions make.
+    pub fn fit_history_to_disk(&self, spare_bytes: u64) {
+        let fitting = (spare_bytes / 2).max(HISTORY_BYTES_MIN);
+        self.history_bytes_fitting.store(fitting, Ordering::Relaxed);
+        if let Ok(scope) = self.scope()
+            && self.head().is_ok_and(|head| head.past_bytes > fitting)
+        {
+            scope.history.forgotten.notify_one();
+        }
+    }
+
     /// Forgets history up to a revision; a `physical` request ends when it is deleted as well.
     ///
     /// # Errors

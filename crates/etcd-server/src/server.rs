@@ -2,6 +2,7 @@
 
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use arc_swap::{ArcSwap, ArcSwapOption};
@@ -38,6 +39,8 @@ pub struct EtcdServer {
     pub(crate) queues: Queues,
     activity: Activity,
     pub(crate) usage: UsageCounts,
+    /// The most bytes of history that the members' disks can take.
+    pub(crate) history_bytes_fitting: AtomicU64,
 }
 
 /// The etcd server's state in one epoch.
@@ -94,6 +97,7 @@ impl EtcdServer {
             queues: Queues::default(),
             activity: Activity::default(),
             usage: UsageCounts::default(),
+            history_bytes_fitting: AtomicU64::new(u64::MAX),
         })
     }
 

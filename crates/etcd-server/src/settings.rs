@@ -16,6 +16,8 @@ pub struct EtcdSettings {
     pub history_age: Duration,
     /// Most bytes of history; the oldest is forgotten first.
     pub history_bytes_max: u64,
+    /// Revisions of history to keep; 0 = no limit.
+    pub history_revisions: u64,
     /// Time between two progress notifications to an idle watch that wants them.
     pub progress_interval: Duration,
     /// Most bytes of the keys and values under each of these prefixes. The empty prefix covers all keys.
@@ -29,6 +31,7 @@ impl Default for EtcdSettings {
             transaction_operations_max: 128,
             history_age: Duration::from_secs(24 * 3600),
             history_bytes_max: 1 << 30,
+            history_revisions: 0,
             progress_interval: Duration::from_secs(600),
             quotas: BTreeMap::new(),
         }

@@ -24,6 +24,8 @@ pub struct HistoryRetention {
     pub oldest_ms: u64,
     /// Most bytes of history; see `Head.past_bytes`.
     pub bytes_max: u64,
+    /// Changes before this revision are forgotten; 0 = no limit.
+    pub oldest_revision: i64,
 }
 
 /// Forgets the history before a revision. The keys and changes of that revision can still be read.
@@ -58,12 +60,14 @@ pub fn outdated(rows: &dyn Rows, keep: &HistoryRetention) -> io::Result<Option<i
     let from = row_key::changes_from(head.compacted);
     scan(rows, &from, &row_key::changes_end(), |at, row| {
         let changes: Changes = decode(row)?;
-        if left == 0 || (changes.at_ms >= keep.oldest_ms && too_much == 0) {
+        let revision = row_key::changes_revision(at).ok_or_else(|| odd_key(at))?;
+        let is_kept = changes.at_ms >= keep.oldest_ms && revision >= keep.oldest_revision;
+        if left == 0 || (is_kept && too_much == 0) {
             return Ok(ControlFlow::Break(()));
         }
         left -= 1;
         too_much = too_much.saturating_sub(changes.past_bytes);
-        last = row_key::changes_revision(at).ok_or_else(|| odd_key(at))?;
+        last = revision;
         Ok(ControlFlow::Continue(()))
     })?;
     // A compacted revision keeps its own changes, so compact to the next one, if there is one.

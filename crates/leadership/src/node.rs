@@ -57,6 +57,7 @@ impl Node {
         Arc::new(Self {
             proposer: Proposer::start(
                 consensus.clone(),
+                wall.clone(),
                 settings.proposals_max,
                 timeout,
                 cancel.clone(),
@@ -147,8 +148,7 @@ impl Node {
     /// The time by the wall clocks of a majority, in milliseconds since the Unix epoch; by this machine's while the
     /// others are not known.
     pub fn clocks_ms(&self) -> u64 {
-        let shown = self.wall.wall_clocks();
-        shown.reached_ms.unwrap_or(shown.own_ms)
+        self.wall.wall_clocks().best_ms()
     }
 
     pub(crate) fn publish(&self, epoch: Option<Arc<Epoch>>) {

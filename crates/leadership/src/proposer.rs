@@ -17,11 +17,12 @@ use futures::{FutureExt, StreamExt};
 use prost::Message;
 use quorate_meta::command::{
     COMMAND_BYTES_MAX, Command, CommandOutcome, ENTRY_BYTES_TARGET, ENTRY_COMMANDS_MAX,
-    decode_outcomes, encode_entry,
+    decode_outcomes, encode_entry_at,
 };
 use quorate_meta::decide::LogPos;
 use quorate_meta::pb;
 use quorate_replica::Consensus;
+use quorate_replica::clock::Clocks;
 use quorate_replica::machine::{etcd_change, is_wide};
 use quorate_runtime::tasks::run_restarting_until;
 use tokio::sync::{Mutex, mpsc, oneshot};
@@ -109,6 +110,7 @@ impl Proposer {
     /// Starts the proposing task; it ends with `cancel`.
     pub(crate) fn start(
         consensus: Consensus,
+        clocks: Arc<dyn Clocks>,
         queue_max: usize,
         timeout: Duration,
         cancel: CancellationToken,
@@ -119,6 +121,7 @@ impl Proposer {
         let times = Arc::new(ProposeTimes::default());
         let proposing = Proposing {
             consensus: Arc::new(consensus.clone()),
+            clocks,
             timeout,
             times: times.clone(),
         };
@@ -234,6 +237,7 @@ impl Proposer {
 #[derive(Clone)]
 struct Proposing {
     consensus: Arc<Consensus>,
+    clocks: Arc<dyn Clocks>,
     timeout: Duration,
     times: Arc<ProposeTimes>,
 }
@@ -352,7 +356,7 @@ async fn propose_batch(proposing: Proposing, batch: Vec<Waiting>) {
         return;
     }
     let started = Instant::now();
-    let entry = encode_entry(commands);
+    let entry = encode_entry_at(proposing.clocks.wall_clocks().best_ms(), commands);
     let result = proposing.consensus.propose(entry, proposing.timeout).await;
     let took = started.elapsed();
     metrics::proposed(answers.len(), took);

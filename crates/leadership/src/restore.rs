@@ -6,7 +6,6 @@
 use std::time::{Duration, UNIX_EPOCH};
 
 use quorate_meta::command::Command;
-use quorate_meta::model::restore::ORIGIN_TICKET;
 use quorate_meta::{Ts, pb};
 
 use crate::epoch::Epoch;
@@ -87,7 +86,7 @@ pub(crate) async fn complete(node: &Node, epoch: &Epoch) -> Result<()> {
             node_ids_burnt: NODE_IDS.skipped(state.next_node_id(), now_ms),
             revisions_burnt: REVISIONS.skipped(revision, now_ms),
             gc_ticket: pending.ticket.to_owned(),
-            clock_bound: 0,
+            ..Default::default()
         }
     };
     epoch
@@ -102,12 +101,8 @@ pub(crate) async fn complete(node: &Node, epoch: &Epoch) -> Result<()> {
         pending.cluster_id
     );
     epoch.record_action("snapshot restore", what).await?;
-    let ticket = format!("{ORIGIN_TICKET}{}", pending.cluster_id);
-    let resume = Command::ResumeGc(pb::ResumeGc {
-        ticket,
-        collection_id: 0,
-    });
-    epoch.propose_unfenced_essential(resume).await.map(drop)
+    let completed = epoch.propose_unfenced_essential(pending.completion());
+    completed.await.map(drop)
 }
 
 #[cfg(test)]

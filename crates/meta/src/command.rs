@@ -45,9 +45,20 @@ pub fn unfenced(at: Ts, command: Command) -> pb::Stamped {
     fenced(0, at, command)
 }
 
-/// Encodes an entry.
+/// Encodes an entry without a wall-clock time.
 pub fn encode_entry(commands: Vec<pb::Stamped>) -> Bytes {
-    Bytes::from(pb::Entry { commands }.encode_to_vec())
+    encode_entry_at(0, commands)
+}
+
+/// Encodes an entry that is proposed at this wall-clock time, in milliseconds since the Unix epoch.
+pub fn encode_entry_at(wall_ms: u64, commands: Vec<pb::Stamped>) -> Bytes {
+    Bytes::from(pb::Entry { commands, wall_ms }.encode_to_vec())
+}
+
+/// The wall-clock time of an encoded entry, if it has one.
+pub fn entry_wall_ms(bytes: &[u8]) -> Option<u64> {
+    let wall_ms = pb::EntryTime::decode(bytes).ok()?.wall_ms;
+    (wall_ms != 0).then_some(wall_ms)
 }
 
 /// Decodes an entry.

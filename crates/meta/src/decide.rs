@@ -6,6 +6,7 @@
 mod access;
 mod analysis;
 mod annotation;
+mod backup;
 mod channel;
 mod collection;
 mod compaction;
@@ -288,6 +289,7 @@ impl State {
             Command::SyncCollection(cmd) => milvus_name::sync(self, cmd, out),
             Command::ForgetMilvus(cmd) => milvus_move::forget(self, cmd, out),
             Command::PublishMembers(cmd) => members::publish(self, cmd, out),
+            Command::UpdateBackup(cmd) => backup::update(self, ctx, cmd, out),
             Command::NoteReplicas(cmd) => replicas::note(self, ctx, cmd, out),
         }
     }

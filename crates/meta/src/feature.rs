@@ -123,6 +123,9 @@ pub const MEMBER_ATTRIBUTES: u32 = 7;
 /// Level 7: followers forward requests to the leader's peer port, and client ports reject forwarded requests.
 pub const PEER_FORWARDING: u32 = 7;
 
+/// Level 7: the state records the cluster's origin, its backup target and the last verification.
+pub const KNOWN_BACKUP: u32 = 7;
+
 /// A level that only a newer release supports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(

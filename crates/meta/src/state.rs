@@ -96,6 +96,8 @@ pub struct State {
     pub(crate) replicas: pb::ReplicasRow,
     /// What the members have published about themselves.
     pub(crate) members: pb::MembersRow,
+    /// The cluster's origin and backup.
+    pub(crate) backup: pb::BackupRow,
     interned: Interner,
 }
 
@@ -146,6 +148,7 @@ impl State {
             }
             StateChange::Replicas(row) => self.replicas = row,
             StateChange::Members(row) => self.members = row,
+            StateChange::Backup(row) => self.backup = *row,
             StateChange::ForgetCollection(id) => self.forget_collection(id),
             StateChange::ForgetSegment(id) => self.forget_segment(id),
             StateChange::Compaction(row) => self.compactions.put(row),

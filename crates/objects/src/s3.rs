@@ -6,9 +6,9 @@ mod bucket;
 use std::sync::Arc;
 use std::time::Duration;
 
-use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey, AwsCredential};
+use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey, AwsCredential, Checksum};
 use object_store::{
-    BackoffConfig, ClientConfigKey, ClientOptions, ObjectStore, RetryConfig,
+    BackoffConfig, Certificate, ClientConfigKey, ClientOptions, ObjectStore, RetryConfig,
     StaticCredentialProvider,
 };
 
@@ -36,7 +36,7 @@ pub(crate) fn client(
     let allow_http = config.allow_http
         || told(AmazonS3ConfigKey::Client(ClientConfigKey::AllowHttp)).as_deref() == Some("true");
     let endpoint = match config.endpoint.trim() {
-        "" => told(AmazonS3ConfigKey::Endpoint),
+        "" => told(AmazonS3ConfigKey::S3Endpoint).or_else(|| told(AmazonS3ConfigKey::Endpoint)),
         own => Some(own.to_owned()),
     };
     let endpoint = endpoint
@@ -46,6 +46,12 @@ pub(crate) fn client(
         .with_connect_timeout(config.timeout.min(CONNECT_TIMEOUT_MAX))
         .with_timeout(config.timeout)
         .with_allow_http(allow_http);
+    let options = private_cas(&variable)?
+        .into_iter()
+        .fold(options, ClientOptions::with_root_certificate);
+    let is_amazon = endpoint
+        .as_ref()
+        .is_none_or(|it| it.contains(".amazonaws.com"));
     let mut builder = with_credentials(base, config, endpoint.as_deref(), variable)?
         .with_bucket_name(bucket)
         // Objects are deleted one by one, and not every server knows the call for many.
@@ -61,13 +67,33 @@ pub(crate) fn client(
             retry_timeout: config.timeout,
         });
     if let Some(endpoint) = endpoint {
-        builder = builder.with_endpoint(endpoint);
+        // `AWS_ENDPOINT_URL_S3` sets the second key, which the client prefers.
+        builder = builder
+            .with_endpoint(&endpoint)
+            .with_config(AmazonS3ConfigKey::S3Endpoint, endpoint);
     }
     if !config.region.is_empty() {
         builder = builder.with_region(&config.region);
     }
+    let checksummed = builder.clone().with_checksum_algorithm(Checksum::SHA256);
+    if is_amazon {
+        builder = checksummed.clone();
+    }
     let store = builder.build().map_err(|error| error.to_string())?;
-    Ok(Arc::new(Bucket(store)))
+    Ok(Arc::new(Bucket::new(store, checksummed)))
+}
+
+/// The certificates in the file that `AWS_CA_BUNDLE` names.
+fn private_cas(variable: impl Fn(&str) -> Option<String>) -> Result<Vec<Certificate>, String> {
+    let Some(file) = variable("AWS_CA_BUNDLE").filter(|file| !file.is_empty()) else {
+        return Ok(Vec::new());
+    };
+    let pem = std::fs::read(&file)
+        .map_err(|error| format!("cannot read AWS_CA_BUNDLE ({file}): {error}"))?;
+    let certificates = Certificate::from_pem_bundle(&pem).ok();
+    certificates
+        .filter(|certificates| !certificates.is_empty())
+        .ok_or_else(|| format!("AWS_CA_BUNDLE ({file}) contains no valid PEM certificate"))
 }
 
 /// An endpoint with its scheme. MinIO's documents write it without one.
@@ -137,11 +163,15 @@ fn with_credentials(
         file.read()?;
         return Ok(base.with_credentials(Arc::new(file)));
     }
-    if is_told(Key::ContainerCredentialsRelativeUri)
-        || is_told(Key::ContainerCredentialsFullUri)
-        || is_told(Key::MetadataEndpoint)
-    {
+    if is_told(Key::ContainerCredentialsRelativeUri) || is_told(Key::MetadataEndpoint) {
         return Ok(base);
+    }
+    if is_told(Key::ContainerCredentialsFullUri) {
+        // Without the file, the client would ask the instance metadata service instead.
+        return match is_told(Key::ContainerAuthorizationTokenFile) {
+            true => Ok(base),
+            false => Err("AWS_CONTAINER_CREDENTIALS_FULL_URI requires AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE".into()),
+        };
     }
     let is_off = variable("AWS_EC2_METADATA_DISABLED").is_some_and(|off| off == "true");
     if !is_off && is_amazons_machine() {
@@ -219,6 +249,27 @@ mod tests {
             let base = AmazonS3Builder::new();
             let error = with_credentials(base, &config, Some(&config.endpoint), off).unwrap_err();
             assert!(error.contains(hint), "{error}");
+        }
+    }
+
+    #[test]
+    fn container_credentials_need_a_token_file() {
+        let base = AmazonS3Builder::new().with_config(
+            AmazonS3ConfigKey::ContainerCredentialsFullUri,
+            "http://127.0.0.1:9",
+        );
+        let error = with_credentials(base, &ObjectStoreConfig::default(), None, |_| None);
+        assert!(error.unwrap_err().contains("TOKEN_FILE"));
+    }
+
+    #[test]
+    fn a_ca_bundle_that_cannot_be_used_is_an_error() {
+        for (file, problem) in [
+            ("/missing.pem", "cannot read"),
+            ("Cargo.toml", "no valid PEM"),
+        ] {
+            let error = private_cas(|_| Some(file.to_owned())).unwrap_err();
+            assert!(error.contains(problem), "{error}");
         }
     }
 

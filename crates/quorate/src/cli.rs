@@ -103,6 +103,8 @@ pub(crate) enum Command {
     /// Back up the cluster's metadata, or restore a new cluster from a backup
     #[command(subcommand)]
     Snapshot(cmd::snapshot::Command),
+    /// After a lost quorum, turn a stopped replica's data directory into a new cluster
+    Recover(cmd::recover::Args),
     /// Migrate an etcd cluster or Milvus's DataCoord to Quorate, or roll back
     #[command(subcommand)]
     Migrate(cmd::migrate::Command),
@@ -195,6 +197,7 @@ impl Command {
             || matches!(
                 self,
                 Self::Snapshot(_)
+                | Self::Recover(_)
                 | Self::Migrate(_)
                 | Self::Doctor(_)
                 | Self::Watch(_)
@@ -266,7 +269,8 @@ impl Command {
             Self::Doctor(args) => cmd::doctor::run(context, args).await,
             Self::Keys(args) => cmd::keys::run(context, args).await,
             Self::Check(args) => cmd::check::run(context, args).await,
-            Self::Snapshot(command) => cmd::snapshot::run(context, command).await,
+            Self::Snapshot(command) => cmd::snapshot::run(context, command, &variables()).await,
+            Self::Recover(args) => cmd::recover::run(args, &variables()).await,
             Self::Migrate(command) => cmd::migrate::run(context, command).await,
             Self::Inspect(args) => cmd::inspect::run(&args),
             Self::Annotations(command) => cmd::annotations::run(context, command).await,
@@ -418,6 +422,7 @@ fn of_replica(directives: &str) -> String {
             "quorate_replica",
             "quorate_leadership",
             "quorate_etcd_server",
+            "quorate_backup",
         ] {
             if !directives.contains(other) {
                 all.push_str(&format!(",{other}={level}"));

@@ -47,6 +47,7 @@ pub(crate) mod partitions;
 mod progress;
 mod question;
 mod reasons;
+pub(crate) mod recover;
 mod running_out;
 #[cfg(feature = "reference")]
 pub(crate) mod search;

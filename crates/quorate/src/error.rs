@@ -28,6 +28,8 @@ pub struct CliError {
     exit: Exit,
     error: anyhow::Error,
     hint: Option<String>,
+    /// Lines that follow the message.
+    details: Vec<String>,
 }
 
 impl CliError {
@@ -51,6 +53,7 @@ impl CliError {
             exit,
             error,
             hint: None,
+            details: Vec::new(),
         }
     }
 
@@ -66,14 +69,23 @@ impl CliError {
         self
     }
 
+    /// Adds lines below the message, such as commands to copy.
+    pub fn details(mut self, lines: Vec<String>) -> Self {
+        self.details = lines;
+        self
+    }
+
     /// The exit code that belongs to it.
     pub fn exit(&self) -> Exit {
         self.exit
     }
 
-    /// Writes the one line and gives the exit code.
+    /// Writes the message and gives the exit code.
     pub fn report(&self) -> ExitCode {
         quorate_runtime::stderr::tell!("{self}");
+        for line in &self.details {
+            quorate_runtime::stderr::tell!("{}", escape_control_chars(line));
+        }
         ExitCode::from(self.exit as u8)
     }
 }
@@ -152,6 +164,7 @@ impl From<anyhow::Error> for CliError {
             exit,
             error,
             hint: hint.map(str::to_owned),
+            details: Vec::new(),
         }
     }
 }

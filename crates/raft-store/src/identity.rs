@@ -3,8 +3,9 @@
 //! Invariants: an empty directory has no identity and gets one only from [`DataDir::init`]; a directory with an
 //! identity has a durability marker; an identity never changes; a directory in a newer format is not modified.
 
-use std::fs::{self, File, TryLockError};
+use std::fs::{self, DirBuilder, File, Permissions, TryLockError};
 use std::io;
+use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -170,7 +171,12 @@ impl DataDir {
             let path = path.to_owned();
             move |source| DataDirError::Io { path, source }
         };
-        fs::create_dir_all(&path).map_err(io(&path))?;
+        // Only the directory itself is private: another user may have to reach it after a `chown`.
+        if let Some(parent) = path.parent() {
+            fs::create_dir_all(parent).map_err(io(parent))?;
+        }
+        let created = DirBuilder::new().recursive(true).mode(0o700).create(&path);
+        created.map_err(io(&path))?;
         let lock_path = path.join(LOCK);
         let lock = File::options()
             .create(true)
@@ -224,6 +230,32 @@ impl DataDir {
         replace_file(&path, &bytes).map_err(|source| DataDirError::Io { path, source })?;
         *held = Some(identity);
         Ok(())
+    }
+
+    /// Makes the directory, and the member's files and directories in it, accessible only to their owner. The directory
+    /// itself may belong to another user, as a Kubernetes volume does.
+    pub(crate) fn make_private(&self) {
+        for name in [
+            "",
+            IDENTITY,
+            LOCK,
+            witness::NAME,
+            "log",
+            "state",
+            "snapshots",
+        ] {
+            let path = self.path.join(name);
+            let restricted = fs::metadata(&path).and_then(|found| {
+                let mode = found.permissions().mode();
+                match mode & 0o077 {
+                    0 => Ok(()),
+                    _ => fs::set_permissions(&path, Permissions::from_mode(mode & !0o077)),
+                }
+            });
+            if let Err(error) = restricted {
+                tracing::debug!(%error, path = %path.display(), "cannot restrict permissions");
+            }
+        }
     }
 
     pub(crate) fn lock(&self) -> Arc<File> {

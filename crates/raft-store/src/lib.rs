@@ -144,7 +144,9 @@ pub fn open<M: StateMachine>(
     options: &Options,
 ) -> Result<(LogStore, StateStore<M>), OpenError> {
     let volume = rocks_volume(dir, options)?;
-    open_volume(volume, machine, options, WriterMode::Thread)
+    let opened = open_volume(volume, machine, options, WriterMode::Thread)?;
+    dir.make_private();
+    Ok(opened)
 }
 
 /// The volume of a folder that has an identity and all its parts.

@@ -63,6 +63,11 @@ impl WallClocks {
             at_most_ms: known.get(majority - 1).copied(),
         }
     }
+
+    /// The time of a majority, or this machine's while the others are not known.
+    pub fn best_ms(self) -> u64 {
+        self.reached_ms.unwrap_or(self.own_ms)
+    }
 }
 
 /// How long a report of another replica's clock is used.

@@ -26,7 +26,8 @@ use crate::proto::quorate::peer::{
     ActivityRequest, ActivityResponse, HealthRequest, HealthResponse, HelloRequest, HelloResponse,
     JoinRequest, PeerRequest, ReadIndexRequest, ReadIndexResponse, RecordRequest,
     RenewLeaseRequest, SnapshotHeader, SnapshotPart, SnapshotProgressRequest, StandingRequest,
-    StandingResponse, WithdrawRequest, peer_client::PeerClient, snapshot_part::Part,
+    StandingResponse, VerifyBackupRequest, VerifyBackupResponse, WithdrawRequest,
+    peer_client::PeerClient, snapshot_part::Part,
 };
 pub use crate::proto::quorate::peer::{PeerCall, Route};
 
@@ -104,6 +105,7 @@ impl PeerLink {
     ) -> Result<HelloResponse, Status> {
         let request = HelloRequest {
             route: Some(self.0.route.clone()),
+            forms_cluster: false,
         };
         let mut client = client.clone();
         let answer = client.hello(with_timeout(request, timeout));
@@ -237,6 +239,16 @@ impl PeerLink {
         Ok(in_time(timeout, answer).await?.into_inner())
     }
 
+    /// Has the other replica restore the backup into a temporary directory, and waits for the outcome.
+    pub async fn verify_backup(&self, timeout: Duration) -> Result<VerifyBackupResponse, Status> {
+        let request = VerifyBackupRequest {
+            route: Some(self.0.route.clone()),
+        };
+        let mut client = self.0.bulk.clone();
+        let response = client.verify_backup(with_timeout(request, timeout));
+        Ok(in_time(timeout, response).await?.into_inner())
+    }
+
     /// Opens a pipeline of appends: the responses arrive in the order of the requests. `timeout` limits only the
     /// opening.
     pub fn append_stream(&self, bodies: BoxStream<'static, Bytes>, timeout: Duration) -> Opening {
@@ -352,8 +364,18 @@ pub async fn hello(
     options: &ChannelOptions,
     timeout: Duration,
 ) -> Result<HelloResponse, Status> {
+    hello_with(HelloRequest::default(), address, options, timeout).await
+}
+
+/// Like [`hello`], with a request of the caller's.
+pub async fn hello_with(
+    request: HelloRequest,
+    address: &str,
+    options: &ChannelOptions,
+    timeout: Duration,
+) -> Result<HelloResponse, Status> {
     let mut client = once(address, options)?;
-    let request = with_timeout(HelloRequest::default(), timeout);
+    let request = with_timeout(request, timeout);
     Ok(in_time(timeout, client.hello(request)).await?.into_inner())
 }
 

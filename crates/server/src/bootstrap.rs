@@ -16,13 +16,13 @@ use quorate_objects::owner::MARKER;
 use quorate_raft_store::{Member, MemberId};
 use quorate_rpc::peer;
 use quorate_rpc::proto::quorate::admin::Replica;
-use quorate_rpc::proto::quorate::peer::JoinRequest;
+use quorate_rpc::proto::quorate::peer::{HelloRequest, JoinRequest};
 use tokio::time::Instant;
 use tonic::{Code, Status};
 
 use super::host::Host;
+use crate::backup;
 use crate::members::must_be_reachable;
-use crate::monitor::found_backup;
 
 /// Deadline of a call to one member.
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
@@ -54,10 +54,10 @@ pub(super) async fn init(host: &Arc<Host>, mut members: Vec<Replica>) -> Result<
             host.identity().map_or(String::new(), |own| own.cluster_id)
         )));
     }
-    let level = greet(host, &members, own).await?;
     let known_id = host.identity().map(|own| own.cluster_id);
+    let level = greet(host, &members, own, known_id.is_none()).await?;
     if known_id.is_none()
-        && let Some(found) = found_backup(host.config()).await
+        && let Some(found) = backup::found::obstacle(host.config()).await
     {
         return Err(Status::failed_precondition(found));
     }
@@ -163,11 +163,23 @@ fn check(members: &[Replica], own_peer: &str) -> Result<usize, Status> {
 }
 
 /// Makes sure that all members answer and are free, before any is changed. Returns the feature level they share.
-async fn greet(host: &Host, members: &[Replica], own: usize) -> Result<u32, Status> {
+/// If this is the `first_attempt`, each also lists its backup target, which this replica may lack.
+async fn greet(
+    host: &Host,
+    members: &[Replica],
+    own: usize,
+    first_attempt: bool,
+) -> Result<u32, Status> {
     let (mut level, began) = (feature::SUPPORTED, Instant::now());
     for (_, member) in members.iter().enumerate().filter(|(at, _)| *at != own) {
         let hello = loop {
-            match peer::hello(&member.peer_address, host.options(), CALL_TIMEOUT).await {
+            let request = HelloRequest {
+                route: None,
+                forms_cluster: first_attempt,
+            };
+            match peer::hello_with(request, &member.peer_address, host.options(), CALL_TIMEOUT)
+                .await
+            {
                 Err(status)
                     if status.code() == Code::Unavailable && began.elapsed() < START_TIME =>
                 {
@@ -181,6 +193,10 @@ async fn greet(host: &Host, members: &[Replica], own: usize) -> Result<u32, Stat
                 "the replica at {} is already a member of cluster {}",
                 member.peer_address, hello.cluster_id
             )));
+        }
+        if !hello.backup_obstacle.is_empty() {
+            let status = Status::failed_precondition(hello.backup_obstacle);
+            return Err(at_member(&member.peer_address, &status));
         }
         level = level.min(hello.feature_level);
     }

@@ -21,9 +21,11 @@ mod yaml;
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
+use std::time::Duration;
 
+use quorate_backup::{BackupSettings, SnapshotConfig};
 use quorate_coord::milvus::MilvusConfig;
-use quorate_coord::settings::{LeaderPolicy, Settings, SnapshotConfig};
+use quorate_coord::settings::{LeaderPolicy, Settings};
 use quorate_etcd_server::EtcdSettings;
 use quorate_meta::text::format_duration;
 use quorate_objects::ObjectStoreConfig;
@@ -267,7 +269,7 @@ impl Config {
         Settings {
             policy,
             object_store: self.object_store.clone(),
-            snapshot: self.snapshot.clone(),
+            backup: self.backup(),
             etcd: self.etcd.clone(),
             mode,
             compare_interval: self.disk.scrub_interval,
@@ -275,6 +277,47 @@ impl Config {
             certificate_roles: self.access.told_to_data_nodes(),
             datacoord_port: self.listen_datacoord.map(|address| address.port()),
         }
+    }
+
+    /// The settings that the backup uses.
+    pub fn backup(&self) -> BackupSettings {
+        let file_retention = Duration::from_millis(self.policy.plan.gc.drop_tolerance_ms);
+        BackupSettings {
+            snapshot: self.snapshot.clone(),
+            store: self.store_at(&self.snapshot.target),
+            file_retention: (!self.object_store.url.is_empty()).then_some(file_retention),
+        }
+    }
+
+    /// A directory or bucket that is reached with the object store's S3 settings.
+    pub fn store_at(&self, url: &str) -> ObjectStoreConfig {
+        ObjectStoreConfig {
+            url: url.to_owned(),
+            ..self.object_store.clone()
+        }
+    }
+
+    /// The problem if the backup would be lost together with the data directory.
+    pub fn target_in_data_dir(&self) -> Option<String> {
+        let target = self.backup().store.folder()?;
+        // Neither has to exist yet.
+        let real = |path: &std::path::Path| {
+            let path = std::path::absolute(path).ok()?;
+            let resolved = |known: &std::path::Path| {
+                Some(
+                    known
+                        .canonicalize()
+                        .ok()?
+                        .join(path.strip_prefix(known).ok()?),
+                )
+            };
+            path.ancestors().find_map(resolved)
+        };
+        real(&target)?.starts_with(real(&self.data_dir)?).then(|| {
+            "quorate.snapshot.target is inside quorate.dataDir, so a lost disk takes the backup with it; use a shared \
+             directory or a bucket"
+                .to_owned()
+        })
     }
 
     /// Warnings about settings that are valid but do not work in every cluster.
@@ -301,6 +344,7 @@ impl Config {
                 )
             })
             .chain(self.retention_doubt())
+            .chain(self.target_in_data_dir())
             .collect()
     }
 

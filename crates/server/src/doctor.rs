@@ -71,7 +71,7 @@ fn alarms(replicas: &[ReplicaState]) -> impl Iterator<Item = Finding> {
                 own.map(|text| format!("replica {}: {text}", replica.node_id))
             });
             let severity = match alarm {
-                Alarm::ReadOnly | Alarm::FilesMissing => CRITICAL,
+                Alarm::ReadOnly | Alarm::FilesMissing | Alarm::BackupUnverified => CRITICAL,
                 _ => WARNING,
             };
             let (check, problem) = (
@@ -138,6 +138,40 @@ async fn direct_sessions(
     ))
 }
 
+/// Adds what the backup's alarms do not cover.
+fn examine_backup(
+    coordinator: &Coordinator,
+    findings: &mut Vec<Finding>,
+    not_checked: &mut Vec<String>,
+) {
+    let Some(status) = coordinator.backup().status() else {
+        not_checked.push(match coordinator.state().is_drill() {
+            true => "the backup: this cluster is a drill, which makes none".to_owned(),
+            false => "the backup's age: quorate.snapshot.target is not set".to_owned(),
+        });
+        return;
+    };
+    let alarms = coordinator.backup().alarms();
+    if !status.problem.is_empty() && alarms.behind.is_none() && alarms.foreign.is_none() {
+        not_checked.push(format!("whether the backup is current: {}", status.problem));
+    }
+    if status.verified_ms == 0 {
+        not_checked
+            .push("whether the backup restores: no test restore has succeeded yet".to_owned());
+    }
+    let declined = Some(status.verification_problem)
+        .filter(|it| !it.is_empty() && alarms.unverified.is_none());
+    findings.extend(finding(
+        [
+            "backup-not-tested",
+            WARNING,
+            "no replica can run the test restore of the backup",
+            "Add disk space or memory, or run `quorate snapshot verify` on another machine",
+        ],
+        declined.into_iter().collect(),
+    ));
+}
+
 /// Checks the cluster as this replica sees it. Only operators learn of tokens.
 ///
 /// # Errors
@@ -154,7 +188,12 @@ pub(crate) async fn examine(host: &Host, for_operators: bool) -> Result<ExamineR
             "replicas",
             if is_serving { WARNING } else { CRITICAL },
             if is_serving { "replicas are down or not ready" } else { "the cluster has no leader" },
-            "Read their logs and start them. Replace a lost replica with `quorate member remove` and `member add`",
+            if is_serving {
+                "Read their logs and start them. Replace a lost replica with `quorate member remove` and `member add`"
+            } else {
+                "Read their logs and start them. If a majority is lost permanently, stop a surviving replica and run \
+                 `quorate recover`; see \"Lost quorum\" in restore.md of the manual"
+            },
         ],
         replicas.iter().filter_map(unhealthy).collect(),
     ));
@@ -211,12 +250,12 @@ pub(crate) async fn examine(host: &Host, for_operators: bool) -> Result<ExamineR
             }
         }
     }
-    findings.sort_by_key(|it| it.severity != CRITICAL);
-    if !is_serving {
+    if is_serving {
+        examine_backup(&coordinator, findings, not_checked);
+    } else {
         not_checked.push("cluster-wide alarms and the backup: only a leader knows them".to_owned());
-    } else if coordinator.backup_status().is_none() {
-        not_checked.push("the backup's age: quorate.snapshot.target is not set".to_owned());
     }
+    findings.sort_by_key(|it| it.severity != CRITICAL);
     let told = host
         .replica()
         .map(|own| own.health().told())

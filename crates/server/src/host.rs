@@ -583,7 +583,7 @@ impl Host {
     /// Hands leadership over and stops.
     pub(super) async fn stop(&self) {
         if let Some(replica) = self.replica() {
-            replica.stop().await;
+            replica.stop(self.is_stopping()).await;
         }
     }
 }

@@ -7,6 +7,7 @@
 mod access;
 mod activity;
 mod audit;
+mod backup;
 mod bootstrap;
 mod browser;
 mod call_counts;
@@ -34,6 +35,7 @@ mod open_ports;
 mod own_reads;
 mod peer;
 mod read_queue;
+pub mod recovery;
 mod reload;
 mod removal;
 mod replica;
@@ -105,6 +107,9 @@ pub enum ServerError {
     /// The object store's settings can't be used.
     #[error(transparent)]
     ObjectStore(#[from] quorate_objects::BinlogError),
+    /// A recovery from a lost quorum failed.
+    #[error(transparent)]
+    Recovery(Box<recovery::RecoveryError>),
     /// Raft rejected its settings.
     #[error("invalid Raft settings: {0}")]
     Raft(String),
@@ -156,6 +161,9 @@ async fn serve(
 ) -> Result<(), ServerError> {
     let settings = Arc::new(settings);
     let folder = settings.config().data_dir;
+    recovery::before_start(&settings.config())
+        .await
+        .map_err(|error| ServerError::Recovery(Box::new(error)))?;
     let (listening, _runtimes, host) = loop {
         let left = monitor::room_left(&folder);
         match open(&settings).await {

@@ -1,10 +1,12 @@
 //! Finds missing prerequisites that would prevent a replica from starting.
 
+use quorate_backup::Encryption;
+
 use crate::config::Config;
 use crate::security::PortSecurity;
 
 /// What would keep a replica from starting here, although nothing is wrong with its settings: no data directory is set,
-/// TLS between replicas is not set up, a certificate can't be read, the object store's credentials are missing. A file
+/// TLS between replicas is not set up, a certificate can't be read, credentials or the backup's key are missing. A file
 /// alone often lacks some of it, because variables and flags supply the rest.
 ///
 /// This creates nothing, and contacts no server.
@@ -18,7 +20,20 @@ pub fn missing(config: &Config) -> Vec<String> {
         true => None,
         false => store.check_access().err().map(|error| error.to_string()),
     };
-    [folder, security, objects].into_iter().flatten().collect()
+    let backup = config.backup();
+    let target = backup
+        .snapshot
+        .interval()
+        .and_then(|_| backup.store.check_access().err());
+    let keys = Encryption::from_file(backup.snapshot.encryption_key_file.as_deref()).err();
+    let (target, keys) = (
+        target.map(|it| it.to_string()),
+        keys.map(|it| it.to_string()),
+    );
+    [folder, security, objects, target, keys]
+        .into_iter()
+        .flatten()
+        .collect()
 }
 
 #[cfg(test)]

@@ -4,7 +4,6 @@
 //! accepted, which state has diverged, and how healthy this replica is. The other modules measure, query peers and act
 //! on the decisions. Each check runs in its own task, so one that hangs on the disk does not block the others.
 
-mod backup_found;
 mod data;
 mod disk;
 mod disk_space;
@@ -43,11 +42,10 @@ use tokio_util::task::AbortOnDropHandle;
 use super::history;
 use super::host::Host;
 use super::replica::Replica;
-use super::{member_attributes, resolved_peers};
+use super::{backup, member_attributes, resolved_peers};
 use disk::{DiskRoom, DiskState};
 use report::Facts;
 
-pub(super) use backup_found::found_backup;
 pub(super) use data::damaged;
 pub(super) use disk_space::{prepare_reserve, room_left, wait_more_room};
 pub(super) use lost_entries::find_lost_entries;
@@ -268,7 +266,7 @@ pub(super) fn alarms(host: &Host) -> Vec<(Alarm, String)> {
     alarms.extend(replica.coordinator().scarcity_alarm());
     alarms.extend(replica.coordinator().speed_alarms());
     alarms.extend(replica.coordinator().clock_alarm());
-    alarms.extend(replica.coordinator().backup_alarm());
+    alarms.extend(backup::alarms(&replica));
     let misplaced = replica.address_mismatch(host.config());
     alarms.extend(misplaced.map(|text| (Alarm::AddressChanged, text)));
     alarms.sort();
@@ -280,9 +278,10 @@ fn of_stores(replica: &Replica) -> Vec<(Alarm, String)> {
     let disk = replica.health().disk();
     let mut alarms = Vec::new();
     if disk.low {
+        let history = space::large_history(replica).unwrap_or_default();
         alarms.push((
             Alarm::DiskLow,
-            format!("{} MiB left", disk.free_bytes >> 20),
+            format!("{} MiB left{history}", disk.free_bytes >> 20),
         ));
     }
     if disk.slow {
@@ -312,9 +311,15 @@ fn panicked() -> Option<(Alarm, String)> {
 /// Samples the sizes of key prefixes in the background runtime, because it reads every key.
 async fn sample_key_usage(host: &Host, replica: &Replica) -> Infallible {
     let etcd = replica.coordinator().etcd().clone();
-    let background = &host.threads().background;
-    let sampling = background.spawn(async move { etcd.sample_usage().await });
-    let Err(error) = AbortOnDropHandle::new(sampling).await;
+    in_background(host, async move { etcd.sample_usage().await }).await
+}
+
+/// Runs a task in the background runtime, where it cannot delay Raft.
+async fn in_background(
+    host: &Host,
+    task: impl Future<Output = Infallible> + Send + 'static,
+) -> Infallible {
+    let Err(error) = AbortOnDropHandle::new(host.threads().background.spawn(task)).await;
     match error.try_into_panic() {
         Ok(panic) => std::panic::resume_unwind(panic),
         // The runtime is shutting down.
@@ -337,7 +342,7 @@ pub(super) async fn run(host: &Arc<Host>) -> String {
         // A member, above all that of a drill, does not look at the target.
         biased;
         replica = joined => replica,
-        never = backup_found::watch(host) => match never {},
+        never = backup::found::watch(host) => match never {},
     };
     host.alarms().set(Alarm::BackupFound, None);
     let directory = host.data_dir().path();
@@ -349,9 +354,10 @@ pub(super) async fn run(host: &Arc<Host>) -> String {
         it = run_restarting("network", || network::watch(host, &replica)) => never(it),
         it = run_restarting("member-attributes", || member_attributes::publish(host, &replica)) => never(it),
         it = run_restarting("resolved-peers", || resolved_peers::keep_current(directory, replica.links())) => never(it),
-        it = run_restarting("disk-space", || space::watch(&replica)) => never(it),
+        it = run_restarting("disk-space", || space::watch(host, &replica)) => never(it),
         it = run_restarting("log-size", || log::watch(host, &replica)) => never(it),
         it = run_restarting("feature-level", || level::watch(host, &replica)) => never(it),
+        it = run_restarting("backup", || in_background(host, backup::watch(host.clone(), replica.clone()))) => never(it),
         it = run_restarting("object-store", || objects::watch(&replica)) => never(it),
         it = run_restarting("replica-events", || replicas::watch(host, &replica)) => never(it),
         it = run_restarting("history", || history::watch(host, &replica)) => never(it),

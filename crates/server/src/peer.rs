@@ -21,7 +21,8 @@ use quorate_rpc::proto::quorate::peer::{
     HelloResponse, JoinRequest, JoinResponse, PeerRequest, PeerResponse, ReadIndexRequest,
     ReadIndexResponse, RecordRequest, RecordResponse, RenewLeaseRequest, RenewLeaseResponse,
     SharedSettings, SnapshotPart, SnapshotProgressRequest, SnapshotProgressResponse,
-    StandingRequest, StandingResponse, WithdrawRequest, WithdrawResponse, snapshot_part::Part,
+    StandingRequest, StandingResponse, VerifyBackupRequest, VerifyBackupResponse, WithdrawRequest,
+    WithdrawResponse, snapshot_part::Part,
 };
 use quorate_rpc::tls::Caller;
 use tokio::sync::oneshot;
@@ -29,9 +30,9 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::etcd;
 use super::host::Host;
 use super::replica::Replica;
+use super::{backup, etcd};
 
 pub(crate) use port::serve;
 
@@ -253,6 +254,10 @@ impl Peer for PeerService {
         }
         let identity = self.host.identity();
         let formed = self.host.is_formed();
+        let backup_obstacle = match request.get_ref().forms_cluster && !formed {
+            true => backup::found::obstacle(self.host.config()).await,
+            false => None,
+        };
         Ok(Response::new(HelloResponse {
             // An id whose cluster was never formed counts as none.
             cluster_id: identity
@@ -264,6 +269,7 @@ impl Peer for PeerService {
             feature_level: feature::SUPPORTED,
             initial_cluster: self.host.config().initial_cluster.description(),
             attributes: Some(self.host.config().attributes()),
+            backup_obstacle: backup_obstacle.unwrap_or_default(),
         }))
     }
 
@@ -360,6 +366,23 @@ impl Peer for PeerService {
         ))
     }
 
+    async fn verify_backup(
+        &self,
+        request: Request<VerifyBackupRequest>,
+    ) -> Result<Response<VerifyBackupResponse>, Status> {
+        let (host, replica) = (
+            self.host.clone(),
+            self.admit(request.into_inner().route.as_ref())?,
+        );
+        let verifying = async move { backup::verification::run_here(&host, &replica).await };
+        let verifying = AbortOnDropHandle::new(self.host.threads().background.spawn(verifying));
+        let outcome = self.closed.run_until_cancelled(verifying).await;
+        let outcome = outcome.ok_or_else(|| Status::unavailable("this replica is stopping"))?;
+        Ok(Response::new(VerifyBackupResponse {
+            outcome: Some(outcome.map_err(|error| Status::internal(error.to_string()))?),
+        }))
+    }
+
     async fn health(
         &self,
         request: Request<HealthRequest>,
@@ -399,6 +422,7 @@ impl Peer for PeerService {
             settings: Some(SharedSettings {
                 values: self.host.settings().shared(),
             }),
+            backup_target: coordinator.backup().settings().store.redacted_url(),
             acknowledged_term,
             acknowledged_index,
             stalled: consensus.leading_term().is_some() && replica.is_stalled(),

@@ -16,6 +16,7 @@ use quorate_replica::consensus::{Consensus, ConsensusParts};
 use quorate_replica::links::{GrpcLinks, LinkSettings};
 use quorate_replica::machine::MetaMachine;
 use quorate_replica::transport::{MemberLinks, MemberNetwork};
+use quorate_rpc::forward::{LeaderLocation, Leadership};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -24,7 +25,7 @@ use super::monitor::{ReplicaHealth, find_lost_entries};
 use super::security::PortSecurity;
 use super::threads::Handles;
 use crate::config::Config;
-use crate::{resolved_peers, retired};
+use crate::{backup, resolved_peers, retired};
 
 /// How long a stopping leader waits for its successor.
 const HANDOVER: Duration = Duration::from_secs(1);
@@ -58,6 +59,8 @@ pub(super) struct Replica {
     log_floor: Arc<watch::Sender<u64>>,
     health: ReplicaHealth,
     links: GrpcLinks,
+    /// Held during a test restore of the backup.
+    verifying: tokio::sync::Mutex<()>,
 }
 
 impl Replica {
@@ -160,6 +163,7 @@ impl Replica {
             log_floor,
             health: ReplicaHealth::default(),
             links,
+            verifying: tokio::sync::Mutex::default(),
         })
     }
 
@@ -278,6 +282,10 @@ impl Replica {
         &self.links
     }
 
+    pub(super) fn verifying(&self) -> &tokio::sync::Mutex<()> {
+        &self.verifying
+    }
+
     /// This replica's addresses in the list of members, if it is in it.
     pub(super) fn listed_address(&self) -> Option<Member> {
         let mut members = self.coordinator.consensus().members().into_iter();
@@ -341,8 +349,10 @@ impl Replica {
         }
     }
 
-    /// Stops serving as leader, hands leadership over, stops Raft.
-    pub(super) async fn stop(&self) {
+    /// Stops serving as leader, hands leadership over, and stops Raft. If the stop `is_orderly`, so that the data can be
+    /// trusted, it archives the last entries, unless another replica leads and does that.
+    pub(super) async fn stop(&self, is_orderly: bool) {
+        let is_follower = matches!(self.coordinator.node().leader(), LeaderLocation::There(_));
         self.coordinator.stop().await;
         let consensus = self.coordinator.consensus();
         consensus.explain_handover("it is shutting down");
@@ -351,6 +361,9 @@ impl Replica {
         {
             let done = consensus.wait_succeeded(HANDOVER).await;
             tracing::info!(target = target.0, done, "leadership transferred");
+        }
+        if is_orderly && !is_follower {
+            backup::flush(self).await;
         }
         consensus.shutdown().await;
     }

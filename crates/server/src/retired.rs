@@ -39,7 +39,8 @@ impl Retired {
         }
     }
 
-    fn refuse(&self, folder: &DataDir) -> Result<(), ServerError> {
+    /// Fails if the directory has this marker.
+    pub(crate) fn refuse(&self, folder: &DataDir) -> Result<(), ServerError> {
         let path = folder.path().join(self.file);
         match std::fs::read_to_string(&path) {
             Ok(reason) => Err((self.error)(reason.trim_end().to_owned())),

@@ -7,8 +7,7 @@ use std::time::Duration;
 
 use object_store::memory::InMemory;
 use quorate_backup::{
-    BackupRestoreError, Backups, Destination, InitialMember, RestorePoint, SnapshotFolder, Until,
-    plan,
+    BackupRestoreError, Catalog, Destination, InitialMember, RestorePoint, Target, plan,
 };
 use quorate_meta::invariants;
 use quorate_raft_store::{MemDisk, open_mem};
@@ -43,7 +42,7 @@ pub(super) async fn run(cluster: Arc<Cluster>, bucket: Arc<InMemory>, stop: Canc
             promised = index;
         }
         if world.chance(15) {
-            let copy = SnapshotFolder::in_store(Arc::new(bucket.fork()), "bucket");
+            let copy = Target::in_store(Arc::new(bucket.fork()), "bucket");
             match restore(&copy).await {
                 Ok(index) if index >= promised => {
                     world.note(format_args!("all disks lost: restored until {index}"))
@@ -60,17 +59,15 @@ pub(super) async fn run(cluster: Arc<Cluster>, bucket: Arc<InMemory>, stop: Canc
 }
 
 /// Restores the latest state as an operator would, and returns its index; 0 before the first snapshot.
-async fn restore(folder: &SnapshotFolder) -> anyhow::Result<u64> {
-    let backups = Backups::list(folder).await?;
-    if backups.0.values().all(|backup| backup.windows().is_empty()) {
+async fn restore(target: &Target) -> anyhow::Result<u64> {
+    let catalog = Catalog::read(target).await?;
+    if catalog.clusters().all(|backup| backup.windows().is_empty()) {
         return Ok(0);
     }
-    let point = match RestorePoint::find(folder, &backups, None, None).await {
-        Err(BackupRestoreError::Backup {
-            problem,
-            latest: Some(latest),
-        }) if problem.contains("after a gap") => {
-            RestorePoint::find(folder, &backups, None, Some(Until::Index(latest.index))).await?
+    let point = match RestorePoint::find(target, &catalog, None, None).await {
+        Err(BackupRestoreError::Unrestorable(error)) if error.problem.contains("after a gap") => {
+            let until = error.choices.first().map(|choice| choice.until);
+            RestorePoint::find(target, &catalog, None, until).await?
         }
         found => found?,
     };

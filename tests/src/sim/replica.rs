@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use object_store::memory::InMemory;
-use quorate_backup::SnapshotFolder;
+use quorate_backup::Target;
 use quorate_coord::{CoordError, Coordinator};
 use quorate_meta::pb::Stamped;
 use quorate_raft_store::{MemDisk, Member, MemberId, open_mem};
@@ -367,7 +367,9 @@ impl Cluster {
                 world: self.world.clone(),
                 life: life.clone(),
             };
-            coordinator.set_backup_target(SnapshotFolder::in_store(Arc::new(bucket), "bucket"));
+            coordinator
+                .backup()
+                .set_target(Target::in_store(Arc::new(bucket), "bucket"));
         }
         let running = Running {
             run,

@@ -4,7 +4,6 @@
 use std::collections::BTreeMap;
 use std::ops::Deref;
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -16,7 +15,6 @@ use quorate_rpc::proto::quorate::node::Speeds;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::BackupProgress;
 use super::grants::Grants;
 use super::move_monitor::MoveMonitor;
 use super::node_shortage::ShortageMonitor;
@@ -95,10 +93,6 @@ pub struct Scope {
     pub gc_scan: tokio::sync::Mutex<()>,
     /// Which cluster owns the object store, once that is known.
     pub(crate) owner: Mutex<Option<StoreOwnership>>,
-    /// When the newest scheduled snapshot was taken, in milliseconds since the Unix epoch; 0 = not known.
-    pub snapshot_saved_ms: AtomicU64,
-    /// How current the backup is.
-    pub(crate) backup: watch::Sender<BackupProgress>,
     /// How long flushes take.
     pub flushes: Flushes,
     /// One step of a move of a Milvus's metadata at a time.
@@ -118,11 +112,16 @@ pub struct Scope {
 impl Scope {
     /// A fresh scope for an epoch that has just begun.
     pub(crate) fn new(epoch: Arc<Epoch>, policy: &LeaderPolicy, consensus: Consensus) -> Self {
-        let (nodes, scarcity, moves_milvus) = {
+        let (nodes, scarcity, moves_milvus, object_findings) = {
             let state = consensus.store().machine().read();
             let nodes: Vec<DataNodeId> = state.nodes().map(|node| node.id).collect();
             let scarcity = ShortageMonitor::foresee(&state, &policy.plan.scarcity);
-            (nodes, scarcity, state.is_milvus_moving())
+            (
+                nodes,
+                scarcity,
+                state.is_milvus_moving(),
+                ObjectFindings::inherited(&state),
+            )
         };
         let expiration = u64::try_from(policy.assignment_expiration.as_millis()).unwrap_or(0);
         let lease_clock = consensus.store().machine().lease_clock().clone();
@@ -145,14 +144,12 @@ impl Scope {
             gc_round: tokio::sync::Mutex::default(),
             gc_scan: tokio::sync::Mutex::default(),
             owner: Mutex::default(),
-            snapshot_saved_ms: AtomicU64::new(0),
-            backup: watch::Sender::default(),
             flushes: Flushes::default(),
             lease_clock,
             milvus_step: tokio::sync::Mutex::default(),
             moves_milvus: watch::Sender::new(moves_milvus),
             index_slots: IndexSlots::default(),
-            object_findings: ObjectFindings::default(),
+            object_findings,
             uncopied_deltalogs: tokio::sync::Notify::new(),
             node_lease: policy.node_lease,
             epoch,

@@ -222,7 +222,7 @@ pub(crate) fn may_collect(
     scope: &Scope,
 ) -> std::result::Result<(), Obstacle> {
     match coordinator.objects() {
-        Some(_) if coordinator.backup_alarm().is_some() => Err(Obstacle::BackupBehind),
+        Some(_) if coordinator.backup().alarms().behind.is_some() => Err(Obstacle::BackupBehind),
         Some(_) => may_end_tolerances(coordinator, scope),
         None => Err(Obstacle::NoStore),
     }

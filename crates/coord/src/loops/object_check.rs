@@ -1,4 +1,5 @@
-//! Checks the files of all segments in the background: normally at a slow pace, and immediately after a restore.
+//! Checks the files of all segments in the background: normally at a slow pace, but immediately after a restore, and
+//! if the previous leader found damage.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -35,7 +36,9 @@ pub(super) async fn run(coordinator: Arc<Coordinator>, scope: Arc<Scope>) {
 }
 
 async fn passes(coordinator: &Coordinator, scope: &Scope) {
-    let mut is_urgent = coordinator.state().restore_ticket().is_some();
+    let is_restored = coordinator.state().restore_ticket().is_some();
+    let mut is_urgent = is_restored || scope.object_findings.is_inherited();
+    coordinator.report_findings(scope);
     if !is_urgent {
         sleep(FIRST_PAUSE).await;
     }

@@ -2,7 +2,6 @@
 //! series is duplicated, and none remains from a former leader or a deleted object.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::Ordering;
 
 use metrics_exporter_prometheus::PrometheusBuilder;
 use quorate_meta::DataNodeId;
@@ -110,25 +109,6 @@ declare! {
             Label::known(&["state"], || TASKS.map(|(state, _)| state).to_vec()),
         ],
     });
-
-    static SNAPSHOT_SAVED_SECONDS: Gauge = Gauge::new(Metric {
-        name: "quorate_snapshot_saved_timestamp_seconds",
-        text: "Time of the newest scheduled snapshot",
-        publisher: Publisher::Leader,
-        unit: "Unix time",
-        question: "When was the newest scheduled snapshot taken? Absent before the first snapshot",
-        labels: [],
-    });
-
-    static BACKUP_LAG_SECONDS: Gauge = Gauge::new(Metric {
-        name: "quorate_backup_lag_seconds",
-        text: "Age of the oldest write that is not in the backup",
-        publisher: Publisher::Leader,
-        unit: "seconds",
-        question: "How many seconds of writes would be lost if all disks failed (RPO)? Normally below 5 s. Absent \
-            without a backup target",
-        labels: [],
-    });
 }
 
 /// The cluster's metrics in Prometheus's format; empty on a replica that does not lead.
@@ -142,41 +122,33 @@ pub fn of_cluster(coordinator: &Coordinator) -> String {
         declared()
             .filter(|it| it.metric.publisher == Publisher::Leader)
             .for_each(Declared::describe);
-        totals(coordinator, &scope);
+        totals(coordinator);
         collections::tell(coordinator, &scope);
         channels(coordinator);
         ticks(coordinator, &scope);
         compactions(coordinator);
         coordinator.etcd().record_store_metrics();
+        coordinator.backup().record_metrics();
     });
     recorder.handle().render() + &scope.flushes.render(&coordinator.state())
 }
 
-fn totals(coordinator: &Coordinator, scope: &Scope) {
-    {
-        let state = coordinator.state();
-        let count = |is_counted: fn(&DataNode) -> bool| {
-            let counted = state.nodes().filter(|node| is_counted(node));
-            counted.count() as f64
-        };
-        DATA_NODES.set(count(DataNode::takes_channels));
-        INDEX_NODES.set(count(DataNode::builds_indexes));
-        DATA_NODES_DRAINED.set(count(|node| node.drained_at().is_some()));
-        DATA_NODES_MISSING.set(
-            state
-                .missing_nodes()
-                .filter(|node| node.takes_channels())
-                .count() as f64,
-        );
-        COLLECTIONS.set(state.counts().collections as f64);
-    }
-    if let Some(backup) = coordinator.backup_status() {
-        BACKUP_LAG_SECONDS.set(backup.lag_ms as f64 / 1e3);
-    }
-    let saved_ms = scope.snapshot_saved_ms.load(Ordering::Relaxed);
-    if saved_ms > 0 {
-        SNAPSHOT_SAVED_SECONDS.set(saved_ms as f64 / 1e3);
-    }
+fn totals(coordinator: &Coordinator) {
+    let state = coordinator.state();
+    let count = |is_counted: fn(&DataNode) -> bool| {
+        let counted = state.nodes().filter(|node| is_counted(node));
+        counted.count() as f64
+    };
+    DATA_NODES.set(count(DataNode::takes_channels));
+    INDEX_NODES.set(count(DataNode::builds_indexes));
+    DATA_NODES_DRAINED.set(count(|node| node.drained_at().is_some()));
+    DATA_NODES_MISSING.set(
+        state
+            .missing_nodes()
+            .filter(|node| node.takes_channels())
+            .count() as f64,
+    );
+    COLLECTIONS.set(state.counts().collections as f64);
 }
 
 /// Which data node has how many channels, and how far the channels are durable.

@@ -6,13 +6,14 @@ use std::time::Duration;
 
 use quorate_meta::command::{Command, encode_entry, unfenced};
 use quorate_meta::model::channel::state_name;
+use quorate_meta::model::restore::Origin;
 use quorate_meta::model::{self, Segment, SegmentState};
 use quorate_meta::{CollectionId, DataNodeId, SegmentId, State, feature, pb};
 use quorate_replica::machine::{CheckError, table_name};
 use quorate_rpc::proto::quorate::admin::{
-    Channel, GetCheckRequest, GetCheckResponse, ListChannelsRequest, ListChannelsResponse,
-    ListNodesRequest, ListNodesResponse, ListSegmentsRequest, ListSegmentsResponse,
-    MarkCheckResponse, Node, ObjectStore, Replica, StatusResponse, TableHash,
+    Channel, ClusterOrigin, GetCheckRequest, GetCheckResponse, ListChannelsRequest,
+    ListChannelsResponse, ListNodesRequest, ListNodesResponse, ListSegmentsRequest,
+    ListSegmentsResponse, MarkCheckResponse, Node, ObjectStore, Replica, StatusResponse, TableHash,
 };
 
 use super::answer::{IN_PAGES, Listing, ResponseBudget, SLICE};
@@ -50,12 +51,27 @@ fn hindrance(notes: &LeaderNotes, row: &model::Channel) -> Result<String> {
     }
 }
 
+fn origin_of(state: &State) -> Option<ClusterOrigin> {
+    let (source, drill) = match state.origin() {
+        Origin::Fresh => return None,
+        Origin::Restored(source) => (source, false),
+        Origin::Drill(source) => (source, true),
+    };
+    let pb::Ancestor { cluster_id, index } = source.cloned().unwrap_or_default();
+    Some(ClusterOrigin {
+        cluster_id,
+        index,
+        drill,
+    })
+}
+
 impl Coordinator {
     /// This replica's own view.
     pub fn status(&self, cluster_id: &str) -> StatusResponse {
         let raft = self.consensus().status();
         let applied = self.consensus().store().applied();
         let counts = self.state().counts();
+        let origin = origin_of(&self.state());
         let leader = self.consensus().leader();
         StatusResponse {
             cluster_id: cluster_id.to_owned(),
@@ -85,7 +101,8 @@ impl Coordinator {
             channels: counts.channels as u64,
             data_nodes: (counts.nodes - counts.index_nodes) as u64,
             index_nodes: counts.index_nodes as u64,
-            backup: self.backup_status(),
+            backup: self.backup().status(),
+            origin,
             digest: hex(&applied.digest),
             snapshot_index: raft.snapshot_index,
             purged_index: raft.purged_index,

@@ -21,7 +21,7 @@ use crate::coordinator::Coordinator;
 use crate::error::{CoordError, Result};
 use crate::leader::Scope;
 use crate::loops::gc::{self, GcTotals, OrphanScan, StoreOwnership};
-use quorate_meta::model::restore::{DRILL_TICKET, RESTORE_TICKET};
+use quorate_meta::model::restore::is_reserved_ticket;
 
 /// Most segments that a plan names.
 const NAMED_MAX: usize = 10_000;
@@ -135,7 +135,7 @@ impl Coordinator {
     /// of several pauses the longest counts.
     ///
     /// # Errors
-    /// The time is 0 or too long, or this replica does not lead.
+    /// The time is 0 or too long, the ticket is reserved, or this replica does not lead.
     pub async fn pause_gc(&self, request: PauseGcRequest) -> Result<PauseGcResponse> {
         let scope = self.scope()?;
         if !(1..=PAUSE_MAX_S).contains(&request.seconds) {
@@ -146,6 +146,11 @@ impl Coordinator {
         }
         let ticket = match request.ticket.as_str() {
             "" => format!("pause-{}", scope.alloc_ids(1).await?),
+            given if is_reserved_ticket(given) => {
+                let problem =
+                    format!("the ticket {given:?} is reserved for restores; choose another");
+                return Err(CoordError::Invalid(problem));
+            }
             given => given.to_owned(),
         };
         let until = scope.clock.stamp().plus_ms(request.seconds * 1000);
@@ -182,11 +187,8 @@ impl Coordinator {
     pub async fn resume_gc(&self, request: ResumeGcRequest) -> Result<ResumeGcResponse> {
         let scope = self.scope()?;
         let ends = |ticket: &str| request.ticket.is_empty() || request.ticket == ticket;
-        let ends_restore = request.collection_id == 0 && {
-            let state = self.read().await?;
-            let mut tickets = [RESTORE_TICKET, DRILL_TICKET].into_iter();
-            tickets.any(|ticket| ends(ticket) && state.has_gc_pause(ticket))
-        };
+        let ends_restore =
+            request.collection_id == 0 && { self.read().await?.restore_ticket().is_some_and(ends) };
         if ends_restore {
             gc::may_end_restore(self, &scope).await?;
         }

@@ -12,7 +12,6 @@ use crate::coordinator::Coordinator;
 use crate::error::{CoordError, Result};
 use crate::leader::Scope;
 use crate::loops::gc::StoreOwnership;
-use quorate_meta::model::restore::RESTORE_TICKET;
 
 /// What the leader knows of the cluster's object store.
 struct Known {
@@ -73,7 +72,7 @@ impl Coordinator {
                     (0, Some(StoreOwnership::Own(store_id))) => *store_id,
                     (known, _) => known,
                 },
-                is_restored: state.has_gc_pause(RESTORE_TICKET),
+                is_restored: state.restore_ticket().is_some(),
                 is_drill: state.is_drill(),
             };
             (known, state.feature_level(), state.counts().segments == 0)

@@ -1,7 +1,5 @@
 //! Upcoming deadlines: token expiry and overdue backups. Each replica reports its own disks and certificates.
 
-use std::sync::atomic::Ordering;
-
 use quorate_meta::model::EventKind;
 use quorate_meta::text::format_duration;
 use quorate_meta::{State, Ts, pb};
@@ -124,7 +122,10 @@ impl Coordinator {
     /// This replica does not lead.
     pub async fn running_out(&self, for_operators: bool) -> Result<Vec<RunningOut>> {
         let notes = self.notes()?;
-        let schedule = self.settings().snapshot.interval();
+        let schedule = self
+            .backup()
+            .status()
+            .and(self.settings().backup.snapshot.interval());
         let state = self.read().await?;
         let now_ms = notes.now(&state)?.ms();
         let mut found = Vec::new();
@@ -132,8 +133,8 @@ impl Coordinator {
             found.extend(tokens(&state, now_ms));
         }
         // Without a leader nobody knows, and nobody saves any.
-        if let (Ok(scope), Some(schedule)) = (self.scope(), schedule) {
-            let saved_ms = scope.snapshot_saved_ms.load(Ordering::Relaxed);
+        if let Some(schedule) = schedule {
+            let saved_ms = self.backup().snapshot_saved_ms().unwrap_or(0);
             let schedule_ms = u64::try_from(schedule.as_millis()).unwrap_or(u64::MAX);
             found.extend(backup(
                 saved_ms,

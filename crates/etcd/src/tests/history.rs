@@ -127,9 +127,16 @@ fn history_is_outdated_by_age_and_by_size() {
         let keep = HistoryRetention {
             oldest_ms,
             bytes_max,
+            oldest_revision: 0,
         };
         outdated(&store.rows, &keep).unwrap()
     };
+    let from_revision = HistoryRetention {
+        oldest_ms: 0,
+        bytes_max: u64::MAX,
+        oldest_revision: 7,
+    };
+    assert_eq!(outdated(&store.rows, &from_revision).unwrap(), Some(7));
     assert_eq!(by(&store, 0, u64::MAX), None);
     assert_eq!(by(&store, 100, u64::MAX), None);
     // Revision 2 was made at 100 ms, revision 5 at 400 ms.

@@ -5,8 +5,11 @@
 
 use super::{RejectReason, node, reject};
 use crate::command::CommandOutcome;
-use crate::pb;
 use crate::state::{Delta, State, StateChange, StateEvent};
+use crate::{feature, pb};
+
+/// Most ancestors that a cluster remembers.
+const ANCESTORS_MAX: usize = 64;
 
 /// The first command of a restored cluster. The data nodes of the snapshot's cluster are not this
 /// one's; they register again. Nothing is collected until an operator has said that no other cluster
@@ -39,6 +42,25 @@ pub(super) fn restore_cluster(
         until: u64::MAX,
         since: 0,
     }));
+    if let Some(source) = &cmd.source
+        && state.feature_level() >= feature::KNOWN_BACKUP
+    {
+        let row = inherited_backup(&state.backup, source);
+        out.changes.push(StateChange::Backup(Box::new(row)));
+    }
     out.events.push(StateEvent::Gc);
     CommandOutcome::done()
+}
+
+/// The new cluster has no backup yet. It keeps the key ID, so that it does not start an unencrypted one by accident.
+fn inherited_backup(old: &pb::BackupRow, source: &pb::Ancestor) -> pb::BackupRow {
+    let ancestors = std::iter::once(source).chain(&old.ancestors);
+    pb::BackupRow {
+        ancestors: ancestors.take(ANCESTORS_MAX).cloned().collect(),
+        destination: old.destination.as_ref().map(|old| pb::BackupDestination {
+            key_id: old.key_id.clone(),
+            ..Default::default()
+        }),
+        ..Default::default()
+    }
 }

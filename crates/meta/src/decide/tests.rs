@@ -3,6 +3,7 @@
 
 mod access;
 mod annotation;
+mod backup;
 mod channel;
 mod clustering;
 mod compaction;

@@ -125,6 +125,8 @@ pub enum StateChange {
     Replicas(pb::ReplicasRow),
     /// What the members have published about themselves.
     Members(pb::MembersRow),
+    /// The cluster's origin and backup.
+    Backup(Box<pb::BackupRow>),
 }
 
 /// A row write as bytes. Keys have the table byte.
@@ -249,6 +251,7 @@ impl StateChange {
             StateChange::ForgetEvent(_, number) => delete(key::event(*number)),
             StateChange::Replicas(row) => put(key::replicas(), row),
             StateChange::Members(row) => put(key::members(), row),
+            StateChange::Backup(row) => put(key::backup(), row.as_ref()),
         })
     }
 }

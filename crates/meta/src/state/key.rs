@@ -53,6 +53,8 @@ pub mod table {
     pub const REPLICAS: u8 = 31;
     /// The one [`crate::pb::MembersRow`].
     pub const MEMBERS: u8 = 32;
+    /// The one [`crate::pb::BackupRow`].
+    pub const BACKUP: u8 = 33;
     /// Tables of the store behind etcd's API, which names them itself: cold.
     pub const ETCD: RangeInclusive<u8> = 200..=208;
 }
@@ -82,6 +84,7 @@ pub fn table_name(table: u8) -> Option<&'static str> {
         table::EVENT => "events",
         table::REPLICAS => "replicas",
         table::MEMBERS => "members",
+        table::BACKUP => "backup",
         _ => return None,
     })
 }
@@ -276,6 +279,11 @@ pub fn replicas() -> Vec<u8> {
 /// Key of the row with the members' attributes.
 pub fn members() -> Vec<u8> {
     vec![table::MEMBERS]
+}
+
+/// Key of the row with the cluster's origin and backup.
+pub fn backup() -> Vec<u8> {
+    vec![table::BACKUP]
 }
 
 /// Ranges of keys, in order, that cover all rows in memory; an empty end means no end. Left out are the log files and

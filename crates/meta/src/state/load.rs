@@ -203,6 +203,7 @@ fn read_row(
         }
         key::table::REPLICAS => StateChange::Replicas(decode!(pb::ReplicasRow)),
         key::table::MEMBERS => StateChange::Members(decode!(pb::MembersRow)),
+        key::table::BACKUP => StateChange::Backup(Box::new(decode!(pb::BackupRow))),
         _ => return Err(fail("unknown table; written by a newer release?".into())),
     }))
 }

@@ -54,6 +54,17 @@ impl State {
         &self.members.members
     }
 
+    /// What is recorded about the backup.
+    pub fn backup(&self) -> &pb::BackupRow {
+        &self.backup
+    }
+
+    /// Where the cluster with this ID is backed up, if a leader has recorded that.
+    pub fn backup_destination(&self, cluster_id: &str) -> Option<&pb::BackupDestination> {
+        let destination = self.backup.destination.as_ref();
+        destination.filter(|it| it.cluster_id == cluster_id && it.target_id != 0)
+    }
+
     /// Which way the metadata of a Milvus moves.
     pub fn milvus_move(&self) -> pb::MilvusMove {
         self.singleton.milvus_move()

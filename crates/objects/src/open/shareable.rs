@@ -21,7 +21,10 @@ impl ObjectStoreConfig {
         };
         let public = Self {
             url: filled.url,
-            endpoint: or_known(filled.endpoint, AmazonS3ConfigKey::Endpoint),
+            endpoint: or_known(
+                or_known(filled.endpoint, AmazonS3ConfigKey::S3Endpoint),
+                AmazonS3ConfigKey::Endpoint,
+            ),
             region: or_known(filled.region, AmazonS3ConfigKey::Region),
             allow_http: filled.allow_http,
             ..Self::default()
@@ -40,11 +43,14 @@ impl ObjectStoreConfig {
         };
         let mut all = self.filled(&variable);
         for (field, names) in [
-            (&mut all.endpoint, ["AWS_ENDPOINT_URL", "AWS_ENDPOINT"]),
-            (&mut all.region, ["AWS_REGION", "AWS_DEFAULT_REGION"]),
+            (
+                &mut all.endpoint,
+                &["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL", "AWS_ENDPOINT"][..],
+            ),
+            (&mut all.region, &["AWS_REGION", "AWS_DEFAULT_REGION"]),
         ] {
             if field.is_empty() {
-                *field = first(&names).unwrap_or_default();
+                *field = first(names).unwrap_or_default();
             }
         }
         all.allow_http |= first(&["AWS_ALLOW_HTTP"]).as_deref() == Some("true");

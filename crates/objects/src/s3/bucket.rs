@@ -1,16 +1,17 @@
 //! A bucket that may contain arbitrary keys. `object_store` cannot represent a key with an empty path segment (`a//b`,
 //! which other tools create), and fails the whole listing page that contains one. This module skips such keys, which
-//! Quorate never writes.
+//! Quorate never writes. It also adds checksums to uploads if the bucket requires them.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::fmt;
 use std::ops::Range;
+use std::sync::OnceLock;
 
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::stream::{self, BoxStream, StreamExt, TryStreamExt};
-use object_store::aws::AmazonS3;
+use object_store::aws::{AmazonS3, AmazonS3Builder};
 use object_store::list::{PaginatedListOptions, PaginatedListStore};
 use object_store::path::{self, Path};
 use object_store::{
@@ -24,12 +25,36 @@ const FEWER_KEYS: usize = 256;
 const LAST_CHAR: char = '\u{10FFFD}';
 
 /// An S3 client whose listings leave out the keys that `object_store` cannot name.
-#[derive(Clone, Debug)]
-pub(super) struct Bucket(pub AmazonS3);
+pub(super) struct Bucket {
+    client: AmazonS3,
+    /// A bucket with Object Lock rejects uploads without a checksum, and some other servers reject those with one. So
+    /// a client that sends checksums is built after a rejected upload, and kept if the repeated upload succeeds.
+    checksummed: (AmazonS3Builder, OnceLock<AmazonS3>),
+}
+
+impl Bucket {
+    pub fn new(client: AmazonS3, checksummed: AmazonS3Builder) -> Self {
+        Self {
+            client,
+            checksummed: (checksummed, OnceLock::new()),
+        }
+    }
+
+    fn uploader(&self) -> &AmazonS3 {
+        self.checksummed.1.get().unwrap_or(&self.client)
+    }
+}
+
+impl fmt::Debug for Bucket {
+    // The builder has the secret key.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
+    }
+}
 
 impl fmt::Display for Bucket {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.fmt(f)
+        fmt::Display::fmt(&self.client, f)
     }
 }
 
@@ -137,7 +162,20 @@ impl ObjectStore for Bucket {
         payload: PutPayload,
         options: PutOptions,
     ) -> Result<PutResult> {
-        self.0.put_opts(location, payload, options).await
+        let (builder, kept) = &self.checksummed;
+        let is_first_choice = kept.get().is_none();
+        let first = self
+            .uploader()
+            .put_opts(location, payload.clone(), options.clone());
+        match first.await {
+            // The client does not expose the status code.
+            Err(error) if is_first_choice && error.to_string().contains("400 Bad Request") => {
+                let client = builder.clone().build()?;
+                let second = client.put_opts(location, payload, options).await;
+                second.inspect(|_| drop(kept.set(client))).or(Err(error))
+            }
+            result => result,
+        }
     }
 
     async fn put_multipart_opts(
@@ -145,26 +183,26 @@ impl ObjectStore for Bucket {
         location: &Path,
         options: PutMultipartOptions,
     ) -> Result<Box<dyn MultipartUpload>> {
-        self.0.put_multipart_opts(location, options).await
+        self.uploader().put_multipart_opts(location, options).await
     }
 
     async fn get_opts(&self, location: &Path, options: GetOptions) -> Result<GetResult> {
-        self.0.get_opts(location, options).await
+        self.client.get_opts(location, options).await
     }
 
     async fn get_ranges(&self, location: &Path, ranges: &[Range<u64>]) -> Result<Vec<Bytes>> {
-        self.0.get_ranges(location, ranges).await
+        self.client.get_ranges(location, ranges).await
     }
 
     fn delete_stream(
         &self,
         locations: BoxStream<'static, Result<Path>>,
     ) -> BoxStream<'static, Result<Path>> {
-        self.0.delete_stream(locations)
+        self.client.delete_stream(locations)
     }
 
     fn list(&self, prefix: Option<&Path>) -> BoxStream<'static, Result<ObjectMeta>> {
-        objects(Place::new(self.0.clone(), prefix, None, false))
+        objects(Place::new(self.client.clone(), prefix, None, false))
     }
 
     fn list_with_offset(
@@ -172,11 +210,11 @@ impl ObjectStore for Bucket {
         prefix: Option<&Path>,
         offset: &Path,
     ) -> BoxStream<'static, Result<ObjectMeta>> {
-        objects(Place::new(self.0.clone(), prefix, Some(offset), false))
+        objects(Place::new(self.client.clone(), prefix, Some(offset), false))
     }
 
     async fn list_with_delimiter(&self, prefix: Option<&Path>) -> Result<ListResult> {
-        let pages = Place::new(self.0.clone(), prefix, None, true).pages();
+        let pages = Place::new(self.client.clone(), prefix, None, true).pages();
         let pages: Vec<ListResult> = pages.try_collect().await?;
         let mut folders = BTreeSet::new();
         let mut objects = Vec::new();
@@ -192,11 +230,11 @@ impl ObjectStore for Bucket {
     }
 
     async fn copy_opts(&self, from: &Path, to: &Path, options: CopyOptions) -> Result<()> {
-        self.0.copy_opts(from, to, options).await
+        self.client.copy_opts(from, to, options).await
     }
 
     async fn rename_opts(&self, from: &Path, to: &Path, options: RenameOptions) -> Result<()> {
-        self.0.rename_opts(from, to, options).await
+        self.client.rename_opts(from, to, options).await
     }
 }
 

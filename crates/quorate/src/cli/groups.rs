@@ -13,7 +13,7 @@ const GROUPS: &[(&str, &[&str])] = &[
         "Manage the cluster",
         &["status", "member", "leader", "nodes", "clock"],
     ),
-    ("Back up and migrate", &["snapshot", "migrate"]),
+    ("Back up and migrate", &["snapshot", "recover", "migrate"]),
     ("Control access", &["certs", "tokens", "whoami", "audit"]),
     (
         "Monitor and troubleshoot",

@@ -34,11 +34,14 @@ fn idle(words: &[&str]) -> &'static [&'static str] {
         ],
         ["datanode"] => &["timeout", "output"],
         [
-            "certs" | "inspect" | "dev" | "demo" | "bench" | "version",
+            "certs" | "inspect" | "recover" | "dev" | "demo" | "bench" | "version",
             ..,
         ]
         | ["config", "check"]
-        | ["snapshot", "status" | "list" | "restore"] => CLUSTER,
+        | [
+            "snapshot",
+            "status" | "list" | "restore" | "verify" | "keygen",
+        ] => CLUSTER,
         _ => &[],
     }
 }

@@ -138,8 +138,12 @@ async fn examine_cluster(
             );
         }
         Err(error) => {
-            return Err(CliError::from(error)
-                .context("cannot check the cluster (for a plain etcd, use --from)"));
+            let error = CliError::from(error)
+                .context("cannot check the cluster (for a plain etcd, use --from)");
+            return Err(match error.exit() {
+                Exit::Unavailable => error.details(vec![status::UNREACHABLE_HINT.to_owned()]),
+                _ => error,
+            });
         }
     }
     let statuses = status::ask_all(&context.client()?).await;

@@ -58,6 +58,13 @@ pub(crate) struct Args {
         conflicts_with_all = ["to", "abandon", "until_equal", "etcd_ca"]
     )]
     from_file: Option<PathBuf>,
+    /// With --from-file: add this many revisions, and mark all earlier ones as compacted. Use it, for example with
+    /// 1000000000, if etcd took writes after the file was saved
+    #[arg(long, value_name = "COUNT", requires = "from_file", value_parser = clap::value_parser!(i64).range(0..=1 << 60))]
+    bump_revision: Option<i64>,
+    /// Accepted as in etcdutl; --bump-revision implies it
+    #[arg(long, requires = "bump_revision", hide = true)]
+    mark_compacted: bool,
     /// Copy to this etcd cluster. Keys get new revisions and versions there
     #[arg(
         long,
@@ -108,7 +115,7 @@ async fn copy(context: &Context, args: Args) -> Result<CommandOutput, CliError> 
         return abandon(cluster, leader).await;
     }
     if let Some(path) = &args.from_file {
-        let equal = from_file(path.clone(), cluster, leader).await?;
+        let equal = from_file(path.clone(), args.bump_revision, cluster, leader).await?;
         return answer(&equal, endpoints);
     }
     let given = [&args.from[..], &args.to].concat();
@@ -171,7 +178,12 @@ fn answer(equal: &Equal, endpoints: Vec<String>) -> Result<CommandOutput, CliErr
 }
 
 /// Copies a file into the cluster, and lets clients in.
-async fn from_file(path: PathBuf, cluster: EtcdStore, leader: Client) -> Result<Equal, CliError> {
+async fn from_file(
+    path: PathBuf,
+    bump: Option<i64>,
+    cluster: EtcdStore,
+    leader: Client,
+) -> Result<Equal, CliError> {
     let name = path.display().to_string();
     let opened = tokio::task::spawn_blocking(move || EtcdFile::open(&path)).await;
     let opened = opened.map_err(io::Error::other).and_then(|opened| opened);
@@ -182,6 +194,16 @@ async fn from_file(path: PathBuf, cluster: EtcdStore, leader: Client) -> Result<
             "warning: {name} has no hash, so its values could not be verified"
         );
     }
+    // A member's own database, which has no hash, ends where the member stopped.
+    if bump.is_none() && file.is_verified {
+        quorate_runtime::stderr::tell!(
+            "warning: revisions continue from {}. If etcd took writes after this snapshot was saved, clients have seen \
+             later ones, and their watches will miss changes: restart all clients, or import into a new cluster with \
+             --bump-revision 1000000000",
+            file.revision
+        );
+    }
+    file.revision = file.revision.saturating_add(bump.unwrap_or(0));
     begin(&leader, name, file.revision).await?;
     let target = MigrationTarget::Cluster {
         store: cluster,

@@ -1,13 +1,22 @@
-//! `quorate snapshot`: saves a cluster's state to a file, and restores a new cluster from it.
+//! `quorate snapshot`: saves, lists and verifies backups, and restores a new cluster from one.
 
+pub(super) mod access;
+mod adopt;
+mod choices;
+mod keygen;
 mod list;
+mod members;
 mod restore;
 mod save;
 mod status;
 mod target;
+mod until;
+mod verify;
 
-use quorate_backup::{BackupError, SnapshotFile};
-use quorate_objects::ObjectStoreConfig;
+use std::collections::BTreeSet;
+use std::ffi::OsString;
+
+use quorate_backup::{BackupError, RestoredState};
 use quorate_raft_store::{SnapshotSummary, StateHash, TableHash};
 use quorate_replica::machine::table_name;
 use quorate_rpc::proto::quorate::admin;
@@ -29,15 +38,52 @@ pub(crate) enum Command {
     Restore(restore::Args),
     /// List the snapshots in a directory or bucket, and the restorable time ranges
     List(list::Args),
+    /// Test a backup target: restore its latest state into a temporary directory
+    Verify(verify::Args),
+    /// Make the leader's quorate.snapshot.target the cluster's backup, replacing any other cluster there
+    Adopt,
+    /// Create a key file for quorate.snapshot.encryptionKeyFile
+    Keygen(keygen::Args),
 }
 
-pub(crate) async fn run(context: &Context, command: Command) -> Result<CommandOutput, CliError> {
+/// `options` are the variables that the command line reads itself.
+pub(crate) async fn run(
+    context: &Context,
+    command: Command,
+    options: &BTreeSet<OsString>,
+) -> Result<CommandOutput, CliError> {
     match command {
-        Command::Save(args) => save::run(context, args).await,
-        Command::Status(args) => status::run(args).await,
-        Command::Restore(args) => restore::run(args).await,
-        Command::List(args) => list::run(args).await,
+        Command::Save(args) => save::run(context, args, options).await,
+        Command::Status(args) => status::run(args, options).await,
+        Command::Restore(args) => restore::run(args, options).await,
+        Command::List(args) => list::run(args, options).await,
+        Command::Verify(args) => verify::run(args, options).await,
+        Command::Adopt => adopt::run(context).await,
+        Command::Keygen(args) => keygen::run(&args),
     }
+}
+
+/// What to do about the object store after a restore from cluster `old`; nothing if it had none.
+pub(super) fn object_store_steps(state: RestoredState, old: &str) -> Vec<String> {
+    let steps = [
+        "Run `quorate check --objects`.".to_owned(),
+        format!(
+            "Nothing is deleted from the object store until this cluster adopts it. Once cluster {old} is permanently \
+             gone, run: quorate gc adopt --from {old}"
+        ),
+    ];
+    steps
+        .into_iter()
+        .filter(|_| state.uses_object_store)
+        .collect()
+}
+
+/// Numbers the operator's next steps.
+pub(super) fn format_steps(steps: &[String]) -> String {
+    let lines = (1..)
+        .zip(steps)
+        .map(|(number, step)| format!("\n  {number}. {step}"));
+    format!("Next:{}", lines.collect::<String>())
 }
 
 /// A table of a state: which, how many rows, and their hash.
@@ -179,14 +225,6 @@ impl SnapshotView {
 /// Milliseconds since the Unix epoch as UTC time.
 fn at_ms(ms: u64) -> String {
     format_timestamp(ms << 18)
-}
-
-/// A snapshot file that exists.
-fn existing(place: &str) -> Result<SnapshotFile, CliError> {
-    Ok(SnapshotFile::from_config(
-        &ObjectStoreConfig::from_url(place),
-        false,
-    )?)
 }
 
 impl From<BackupError> for CliError {

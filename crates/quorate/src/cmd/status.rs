@@ -11,7 +11,9 @@ use serde::Serialize;
 
 use super::running_out::{self, RunningOutView};
 use super::{admin, within};
-use crate::answer::{CommandOutput, TableColumn, format_pairs, format_table, or_dash};
+use crate::answer::{
+    CommandOutput, TableColumn, format_pairs, format_table, format_timestamp, or_dash,
+};
 use crate::context::Context;
 use crate::error::{CliError, Exit};
 
@@ -27,6 +29,10 @@ const REPLICA_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// What a leader says of itself while no majority writes its entries.
 const STALLED: &str = "stalled";
+
+/// For a client URL of `quorate etcd`, which is closed while the replica cannot serve.
+pub(super) const UNREACHABLE_HINT: &str = "A replica without a quorum closes its etcd port; its log and /readyz say so. \
+    If a majority of the replicas is lost permanently, stop a surviving one and run `quorate recover`.";
 
 /// One replica, or an address at which none answered.
 #[derive(Debug, Serialize)]
@@ -119,6 +125,8 @@ struct ClusterView {
     feature_level: u32,
     /// How current the backup is; none without a backup target or a leader.
     backup: Option<BackupView>,
+    /// Where the cluster was restored from; none if it was formed empty.
+    origin: Option<OriginView>,
     /// Problems that need action.
     attention: Vec<String>,
     /// What runs out within 30 days; empty while nobody serves.
@@ -131,17 +139,54 @@ struct BackupView {
     restorable_index: u64,
     lag_ms: u64,
     problem: String,
+    encrypted: bool,
+    /// When a test restore last succeeded.
+    verified_ms: Option<u64>,
+    verification_problem: String,
 }
 
 impl BackupView {
     fn text(&self) -> String {
         let state = match self.lag_ms {
-            0 => "current".to_owned(),
+            0 if self.problem.is_empty() => "current".to_owned(),
+            0 => "needs attention".to_owned(),
             lag_ms => format!("{} behind", format_duration(lag_ms)),
         };
+        let encrypted = if self.encrypted { ", encrypted" } else { "" };
         match self.problem.as_str() {
-            "" => format!("{state}, in {}", self.target),
-            problem => format!("{state}, in {}: {problem}", self.target),
+            "" => format!("{state}{encrypted}, in {}", self.target),
+            problem => format!("{state}{encrypted}, in {}: {problem}", self.target),
+        }
+    }
+
+    fn verified(&self) -> String {
+        let at = self
+            .verified_ms
+            .map_or_else(|| "never".to_owned(), |ms| format_timestamp(ms << 18));
+        match self.verification_problem.as_str() {
+            "" => at,
+            problem => format!("{at}; the last attempt did not succeed: {problem}"),
+        }
+    }
+}
+
+#[derive(Debug, Serialize)]
+struct OriginView {
+    /// Empty if an earlier release restored it.
+    cluster_id: String,
+    index: u64,
+    drill: bool,
+}
+
+impl OriginView {
+    fn text(&self) -> String {
+        let source = match self.cluster_id.as_str() {
+            "" => "restored".to_owned(),
+            id => format!("restored from cluster {id} at log index {}", self.index),
+        };
+        match self.drill {
+            true => format!("{source}, as a drill: it makes no backups"),
+            false => source,
         }
     }
 }
@@ -288,6 +333,14 @@ fn view_of(answers: Answers) -> ClusterView {
             restorable_index: it.restorable_index,
             lag_ms: it.lag_ms,
             problem: it.problem,
+            encrypted: it.encrypted,
+            verified_ms: Some(it.verified_ms).filter(|ms| *ms > 0),
+            verification_problem: it.verification_problem,
+        }),
+        origin: best.origin.map(|it| OriginView {
+            cluster_id: it.cluster_id,
+            index: it.index,
+            drill: it.drill,
         }),
         attention,
         running_out: Vec::new(),
@@ -467,7 +520,13 @@ fn text_of(view: &ClusterView) -> String {
             summary.push(("index nodes", view.index_nodes.to_string()));
         }
     }
-    summary.extend(view.backup.as_ref().map(|backup| ("backup", backup.text())));
+    summary.extend(view.origin.as_ref().map(|origin| ("origin", origin.text())));
+    if let Some(backup) = &view.backup {
+        summary.extend([
+            ("backup", backup.text()),
+            ("last verified", backup.verified()),
+        ]);
+    }
     let summary = format_pairs(summary);
     let columns = [
         TableColumn::Number("replica"),
@@ -520,6 +579,10 @@ fn text_of(view: &ClusterView) -> String {
     for remark in remarks {
         text.push('\n');
         text.push_str(&remark.text);
+    }
+    if view.replicas.iter().all(|one| !one.reachable) {
+        text.push('\n');
+        text.push_str(UNREACHABLE_HINT);
     }
     for line in running_out::lines(&view.running_out) {
         text.push('\n');

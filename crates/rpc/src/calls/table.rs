@@ -353,6 +353,11 @@ pub(super) static CALLS: &[Call] = &[
         .post("/api/v1/gc/resume", "Resume garbage collection"),
     changes("/quorate.admin.v1.Admin/AdoptStore", OPERATOR, ALLOWED),
     changes(
+        "/quorate.admin.v1.Admin/AdoptBackupTarget",
+        OPERATOR,
+        UNRELATED,
+    ),
+    changes(
         "/quorate.admin.v1.Admin/CountClockJump",
         OPERATOR,
         UNRELATED,
@@ -601,6 +606,7 @@ pub(super) static CALLS: &[Call] = &[
     changes("/quorate.peer.v1.Peer/RenewLease", REPLICAS, UNRELATED),
     changes("/quorate.peer.v1.Peer/Withdraw", REPLICAS, UNRELATED),
     reads("/quorate.peer.v1.Peer/Activity", REPLICAS),
+    reads("/quorate.peer.v1.Peer/VerifyBackup", REPLICAS),
     // Data nodes' ports.
     reads("/milvus.proto.data.DataNode/GetComponentStates", REPLICAS),
     changes(

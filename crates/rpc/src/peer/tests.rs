@@ -143,6 +143,13 @@ impl Peer for Echo {
         Ok(Response::new(RenewLeaseResponse { ttl_seconds }))
     }
 
+    async fn verify_backup(
+        &self,
+        _: Request<VerifyBackupRequest>,
+    ) -> Result<Response<VerifyBackupResponse>, Status> {
+        Err(Status::unimplemented("the cluster tests cover it"))
+    }
+
     async fn withdraw(
         &self,
         _: Request<WithdrawRequest>,

@@ -9,6 +9,10 @@ pub struct InitialCluster {
     pub members: Vec<String>,
     /// Text that must be the same on all members.
     pub token: String,
+    /// A cluster is formed or recovered without a look at the backup target.
+    pub ignores_backup: bool,
+    /// The data directory becomes a new cluster of one member, once.
+    pub force_new: bool,
 }
 
 impl InitialCluster {

@@ -103,6 +103,9 @@ pub fn translate(arguments: &[OsString], variables: &[(OsString, OsString)]) -> 
     out.wal_dir = given.get("--wal-dir").map(PathBuf::from);
     out.classify(&given, network::has_tls(&given))?;
     network::translate(&given, name, &mut out)?;
+    if given.is_set("--force-new-cluster")? {
+        out.set("--force-new-cluster", "quorate.cluster.forceNew", true);
+    }
     out.history(&given)?;
     out.limits(&given)?;
     out.timing(&given)?;
@@ -169,11 +172,12 @@ impl Translation {
     fn history(&mut self, given: &Given) -> Result<()> {
         const RETENTION: &str = "--auto-compaction-retention";
         match (given.get("--auto-compaction-mode"), given.get(RETENTION)) {
-            (Some("revision"), retention) => {
-                self.ignored.push("--auto-compaction-mode");
-                self.ignored.extend(retention.map(|_| RETENTION));
+            (None | Some("periodic" | "revision"), None) => {}
+            (Some("revision"), Some(_)) => {
+                let revisions = given.number::<u64>(RETENTION)?.unwrap_or(0);
+                self.set(RETENTION, "quorate.etcd.historyRevisions", revisions);
+                self.set_time(RETENTION, "quorate.etcd.historyAge", FOREVER);
             }
-            (None | Some("periodic"), None) => {}
             (None | Some("periodic"), Some(text)) => {
                 let age = given::duration(RETENTION, text, Duration::from_secs(3600))?;
                 let age = if age.is_zero() { FOREVER } else { age };

@@ -166,7 +166,7 @@ impl Key {
 
     /// Whether all replicas should have the same value. Addresses, paths, secrets and resource limits may differ.
     pub(super) fn is_shared(&self) -> bool {
-        const OF_ONE_REPLICA: [&str; 18] = [
+        const OF_ONE_REPLICA: [&str; 19] = [
             "access.hosts",
             "access.operatorToken",
             "advertise.",
@@ -183,6 +183,7 @@ impl Key {
             "objectStore.",
             "peer.",
             "raft.logBytes",
+            "snapshot.encryptionKeyFile",
             "snapshot.target",
             "snapshot.transferRate",
         ];

@@ -258,6 +258,17 @@ export function nodeTile(got) {
   };
 }
 
+/** The tile that says when the backup was last restored as a test. */
+function verifiedTile(backup) {
+  const at = Number(backup.verified_ms ?? 0);
+  return {
+    label: 'Backup verified',
+    value: at > 0 ? relative(at) : 'never',
+    note: backup.verification_problem && 'the last attempt failed',
+    level: backup.verification_problem && 'warn',
+  };
+}
+
 /** The tiles of the Health page. A figure that is not current is left blank. */
 function summary(got) {
   const all = isCurrent(got.replicas) ? got.replicas.value.replicas : undefined;
@@ -306,6 +317,8 @@ function summary(got) {
       note: status && many(status.segments, 'segment'),
     },
     backup && { label: 'Backup lag', value: span(Number(backup.lag_ms)), level: backup.problem && 'warn' },
+    backup && verifiedTile(backup),
+    status?.origin?.drill && { label: 'Backup', value: 'none', note: 'this cluster is a drill' },
   ]);
 }
 

@@ -1,6 +1,6 @@
 //! The administration service.
 
-use quorate_coord::service::SnapshotStream;
+use quorate_backup::SnapshotStream;
 use quorate_rpc::proto::quorate::admin::{self, admin_server::Admin};
 use quorate_rpc::{Call, Role};
 use tonic::{Request, Response, Status};
@@ -218,6 +218,15 @@ impl Admin for Services {
     ) -> Answer<admin::GetCheckResponse> {
         quorate_method!(self, request, get_check)
     }
+
+    async fn adopt_backup_target(
+        &self,
+        _: Request<admin::AdoptBackupTargetRequest>,
+    ) -> Answer<admin::AdoptBackupTargetResponse> {
+        let adopted = self.host.coordinator()?.backup().adopt_target().await;
+        adopted.map(Response::new).map_err(|error| error.to_grpc())
+    }
+
     type SaveSnapshotStream = SnapshotStream;
 
     async fn save_snapshot(
@@ -231,8 +240,9 @@ impl Admin for Services {
         let coordinator = self.host.coordinator()?;
         // Without a leader an old state is still worth saving.
         let caught_up = tokio::time::timeout(SNAPSHOT_CATCH_UP, self.host.catch_up()).await;
-        let saved =
-            coordinator.save_snapshot(request.into_inner(), matches!(caught_up, Ok(Ok(()))));
+        let saved = coordinator
+            .backup()
+            .save_snapshot(request.into_inner(), matches!(caught_up, Ok(Ok(()))));
         let frames = saved.await.map_err(|error| error.to_grpc())?;
         let recorded = self.host.record(Duty::Own, &who, "SaveSnapshot").await?;
         Ok(Response::new(recorded.end_with(frames)))

@@ -124,7 +124,7 @@ pub fn report(facts: Facts) -> HealthReport {
         }
         Condition::NoQuorum => format!(
             "{} of {} voters are reachable and a quorum needs {quorum}: start the others, or check the network \
-             between them",
+             between them. If they are lost permanently, stop this replica and run `quorate recover`",
             facts.answering, facts.voters
         ),
         Condition::NoLeader => {

@@ -1,4 +1,4 @@
-//! Reclaims the disk space of deleted keys, and sizes the block cache to the state.
+//! Reclaims the disk space of deleted keys, limits history to the free space, and sizes the block cache to the state.
 //!
 //! Deleted keys remain in three places: the state's tables until they are compacted, the files that the latest snapshot
 //! retains, and the log entries that wrote them.
@@ -11,7 +11,7 @@ use quorate_etcd::{ROWS, is_trimmed};
 use tokio::time::{Instant, MissedTickBehavior, sleep, timeout};
 use tonic::Status;
 
-use super::Replica;
+use super::{Host, Replica};
 
 const INTERVAL: Duration = Duration::from_secs(2);
 /// Time between two rewrites of the tables, unless the disk is nearly full.
@@ -140,13 +140,39 @@ pub(crate) async fn defragment(replica: &Replica) -> Result<(), Status> {
     Ok(())
 }
 
-pub(super) async fn watch(replica: &Replica) -> Infallible {
+/// The end of the low-disk message, if MVCC history is larger than the keys.
+pub(super) fn large_history(replica: &Replica) -> Option<String> {
+    let head = replica.coordinator().etcd().head().ok()?;
+    (head.past_bytes > head.live_bytes.max(LOG_KEPT_BYTES)).then(|| {
+        format!(
+            "; MVCC history takes {} MiB, which the leader is compacting (see quorate.etcd.historyBytesMax)",
+            head.past_bytes >> 20
+        )
+    })
+}
+
+/// The least free space that a member has reported.
+fn least_free_bytes(replica: &Replica) -> Option<u64> {
+    let others = replica.health().told().into_values();
+    let others = others.map(|(_, report)| (report.disk_free_bytes, report.disk_low));
+    let all = others.chain([(replica.health().free_bytes(), !replica.health().has_room())]);
+    // Before its first measurement, a member reports 0.
+    all.filter(|(bytes, is_low)| *bytes > 0 || *is_low)
+        .map(|(bytes, _)| bytes)
+        .min()
+}
+
+pub(super) async fn watch(host: &Host, replica: &Replica) -> Infallible {
     let coordinator = replica.coordinator();
     let consensus = coordinator.consensus();
     let mut tick = tokio::time::interval(INTERVAL);
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         tick.tick().await;
+        if let Some(free_bytes) = least_free_bytes(replica) {
+            let spare_bytes = free_bytes.saturating_sub(host.config().disk.read_only_below);
+            coordinator.etcd().fit_history_to_disk(spare_bytes);
+        }
         let mut reclaimed = replica.health().reclaimed.lock().await;
         // Other checks report a state that cannot be read.
         let Ok(head) = coordinator.etcd().head() else {

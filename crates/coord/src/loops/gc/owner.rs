@@ -19,7 +19,6 @@ use crate::alarm::Alarm;
 use crate::coordinator::Coordinator;
 use crate::error::{CoordError, Result};
 use crate::leader::Scope;
-use quorate_meta::model::restore::{DRILL_TICKET, RESTORE_TICKET};
 
 /// Time between two attempts to find the owner while the store does not answer.
 const PAUSE: Duration = Duration::from_secs(10);
@@ -226,16 +225,9 @@ pub(crate) async fn claim_by_order(
     };
     record(&gc, marker.map_or(0, |marker| marker.store_id)).await?;
     read_ownership(&gc).await?;
-    for ticket in [RESTORE_TICKET, DRILL_TICKET] {
-        if coordinator.state().has_gc_pause(ticket) {
-            let ticket = ticket.to_owned();
-            let collection_id = 0;
-            let command = Command::ResumeGc(pb::ResumeGc {
-                ticket,
-                collection_id,
-            });
-            scope.propose_unfenced(command).await?;
-        }
+    let commands = coordinator.state().end_of_restore();
+    for command in commands {
+        scope.propose_unfenced(command).await?;
     }
     Ok(())
 }

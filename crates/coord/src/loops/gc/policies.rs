@@ -24,18 +24,13 @@ pub(crate) struct GcPolicies<'a> {
 
 impl<'a> GcPolicies<'a> {
     pub(crate) fn new(coordinator: &Coordinator, scope: &'a Scope) -> Self {
-        let settings = coordinator.settings();
-        let is_promised = settings.snapshot.interval().is_some() && coordinator.objects().is_some();
-        // A leader that has not read the promise yet keeps everything.
-        let since_ms = scope.backup.borrow().files_since_ms.unwrap_or(0);
+        let since_ms = coordinator
+            .objects()
+            .and(coordinator.backup().files_since_ms());
         Self {
             scope,
-            settings,
-            backup_ms: if is_promised {
-                coordinator.node().clocks_ms().saturating_sub(since_ms)
-            } else {
-                0
-            },
+            settings: coordinator.settings(),
+            backup_ms: since_ms.map_or(0, |ms| coordinator.node().clocks_ms().saturating_sub(ms)),
             known: BTreeMap::new(),
         }
     }

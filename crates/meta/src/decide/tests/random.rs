@@ -166,6 +166,10 @@ fn any_command() -> impl Strategy<Value = Command> {
                 session: format!("s{s}"),
             })
         }),
+        (0u64..3).prop_map(|since_ms| {
+            let update = Some(pb::update_backup::Update::BehindSinceMs(since_ms));
+            Command::UpdateBackup(pb::UpdateBackup { update })
+        }),
         (0u64..4, 0u8..2).prop_map(|(node_id, name)| {
             let members = vec![pb::MemberAttributes {
                 node_id,

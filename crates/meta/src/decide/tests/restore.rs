@@ -1,6 +1,7 @@
 //! The first command of a restored cluster.
 
 use super::*;
+use crate::model::restore::Origin;
 
 fn restore() -> Command {
     Command::RestoreCluster(pb::RestoreCluster {
@@ -8,7 +9,7 @@ fn restore() -> Command {
         node_ids_burnt: 1000,
         clock_bound: Ts::from_ms(1 << 30).0,
         gc_ticket: "restore".into(),
-        revisions_burnt: 0,
+        ..Default::default()
     })
 }
 
@@ -65,4 +66,48 @@ fn ids_that_are_used_up_are_refused() {
         ..Default::default()
     });
     assert_eq!(store.refused(command), RejectReason::OverLimit);
+}
+
+fn restore_from(store: &mut Store, cluster_id: &str, is_drill: bool) -> pb::Ancestor {
+    let source = pb::Ancestor {
+        cluster_id: cluster_id.into(),
+        index: 9,
+    };
+    let taken_at = Ts::from_ms(1 << 30);
+    for command in store
+        .state
+        .beginning_of_restore(source.clone(), taken_at, is_drill)
+    {
+        store.run(command).into_reply().unwrap();
+    }
+    source
+}
+
+#[test]
+fn a_real_restore_ends_a_drill_and_remembers_both_ancestors() {
+    let mut store = Store::new();
+    assert_eq!(store.state.origin(), Origin::Fresh);
+    let first = restore_from(&mut store, "a", true);
+    assert_eq!(store.state.origin(), Origin::Drill(Some(&first)));
+    let second = restore_from(&mut store, "b", false);
+    assert_eq!(store.state.pending_restore().unwrap().cluster_id, "b");
+    for command in store.state.end_of_restore() {
+        store.done(command);
+    }
+    let state = store.reloaded();
+    assert_eq!(state.origin(), Origin::Restored(Some(&second)));
+    assert_eq!(state.backup().ancestors, [second, first]);
+}
+
+#[test]
+fn a_pause_that_an_earlier_release_stored_under_a_reserved_ticket_is_no_restore() {
+    let mut store = Store::new();
+    store.done(Command::PauseGc(pb::PauseGc {
+        ticket: "restore-drill".into(),
+        collection_id: 0,
+        until: Ts::from_ms(1 << 30).0,
+    }));
+    assert_eq!(store.state.origin(), Origin::Fresh);
+    store.done(restore());
+    assert_eq!(store.state.origin(), Origin::Restored(None));
 }

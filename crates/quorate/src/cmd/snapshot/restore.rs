@@ -1,16 +1,20 @@
 //! `quorate snapshot restore`: creates one member of a new cluster from a backup, offline.
 
-use std::path::PathBuf;
+use std::collections::BTreeSet;
+use std::ffi::OsString;
+use std::path::{Path, PathBuf};
 
 use quorate_backup::{
-    self as backup, Backups, Destination, InitialMember, Position, RestorePlan, RestorePoint,
-    RestoreSource, RestoreStep, SnapshotFolder, Until,
+    Catalog, Destination, InitialMember, Position, RestorePlan, RestorePoint, RestoreSource,
+    RestoreStep, RestoredState, Target, Until, restore_file,
 };
-use quorate_objects::ObjectStoreConfig;
 use quorate_runtime::stderr::tell;
+use quorate_server::recovery;
 use serde::Serialize;
 
-use super::existing;
+use super::access::{self, Access};
+use super::choices::with_commands;
+use super::{format_steps, members, object_store_steps, until};
 use crate::answer::{CommandOutput, format_pairs};
 use crate::cmd::progress::Progress;
 use crate::error::CliError;
@@ -18,32 +22,30 @@ use crate::error::CliError;
 const ROLLED_BACK: &str = "Everything after that state is rolled back:
   - later rows, collections, keys and tokens are lost
   - deleted rows and keys, dropped collections and revoked tokens come back";
+/// Numbers from here on are more likely Unix times than log indexes.
+const UNIX_TIME_MIN: u64 = 1_500_000_000;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
-    /// The cluster's quorate.snapshot.target, or a single snapshot file: a path, file:///path or s3://bucket/key
-    #[arg(value_name = "TARGET|FILE")]
-    file: String,
+    /// A backup target or a snapshot file (a path, file:///path or s3://bucket/key), or a stopped replica's data
+    /// directory. Default: the replica's quorate.snapshot.target
+    #[arg(value_name = "TARGET|FILE|DIR")]
+    file: Option<String>,
     /// Restore to this log index, or to a time such as 2026-05-01T14:30:00Z. Default: the latest state
-    #[arg(long, value_name = "TIME|INDEX", value_parser = parse_until)]
+    #[arg(long, value_name = "TIME|INDEX", value_parser = until::parse)]
     until: Option<Until>,
-    /// Cluster to restore, if the target contains backups of several clusters
+    /// Cluster to restore. Default: the one that has replaced all others at the target
     #[arg(long, value_name = "ID")]
     cluster: Option<String>,
-    /// Data directory for the replica; must be empty or not exist
+    /// Data directory for the replica; must be empty or not exist. Default: the replica's quorate.dataDir
     #[arg(long, value_name = "DIR")]
-    data_dir: PathBuf,
-    /// Name of this replica in --initial-cluster
-    #[arg(long)]
-    name: String,
-    /// Name, peer address and client address of every replica of the new cluster. Use the same list for every replica
-    #[arg(
-        long,
-        required = true,
-        value_delimiter = ',',
-        value_name = "NAME=PEER=CLIENT,…",
-        value_parser = parse_member
-    )]
+    data_dir: Option<PathBuf>,
+    /// Name of this replica in --initial-cluster. Default: the member with the replica's peer address
+    #[arg(long, requires = "initial_cluster")]
+    name: Option<String>,
+    /// Name, peer address and client address of every replica of the new cluster, or etcd's NAME=URL. Use the same list
+    /// for every replica. Default: the replica's quorate.cluster.initial
+    #[arg(long, value_delimiter = ',', value_name = "NAME=PEER=CLIENT,…", value_parser = members::parse)]
     initial_cluster: Vec<InitialMember>,
     /// Any string, the same for every replica. It distinguishes clusters restored from the same state to the same
     /// addresses
@@ -53,36 +55,8 @@ pub(crate) struct Args {
     /// for every replica
     #[arg(long)]
     drill: bool,
-}
-
-fn parse_member(text: &str) -> Result<InitialMember, String> {
-    let parts: Vec<&str> = text.split('=').collect();
-    let [name, peer, client] = parts[..] else {
-        return Err(
-            "expected NAME=PEER=CLIENT, for example a=10.0.0.1:13334=10.0.0.1:13333".to_owned(),
-        );
-    };
-    if name.is_empty() {
-        return Err("the name is empty".to_owned());
-    }
-    Ok(InitialMember {
-        name: name.to_owned(),
-        peer_addr: peer.to_owned(),
-        client_addr: client.to_owned(),
-    })
-}
-
-fn parse_until(text: &str) -> Result<Until, String> {
-    if let Ok(index) = text.parse() {
-        return Ok(Until::Index(index));
-    }
-    let time = chrono::DateTime::parse_from_rfc3339(text).ok();
-    let ms = time.and_then(|time| u64::try_from(time.timestamp_millis()).ok());
-    ms.map(Until::Time).ok_or_else(|| {
-        "expected a log index, or a time with a time zone, such as 2026-05-01T14:30:00Z or \
-         2026-05-01T16:30:00+02:00"
-            .to_owned()
-    })
+    #[command(flatten)]
+    access: access::Args,
 }
 
 #[derive(Debug, Serialize)]
@@ -101,140 +75,303 @@ struct Restored {
     time_ms: u64,
 }
 
-/// What was restored, and from which snapshot.
+/// What was restored, and from where.
 struct Outcome {
     plan: RestorePlan,
     source: RestoreSource,
-    snapshot: Position,
-    /// The latest state at the target; `None` for a file.
-    latest: Option<Position>,
+    state: RestoredState,
+    from: Kind,
 }
 
-impl Args {
-    fn plan(&self, source: &RestoreSource) -> Result<RestorePlan, CliError> {
-        backup::plan(
-            source,
-            &self.initial_cluster,
-            &self.name,
-            &self.token,
-            self.drill,
-        )
-        .map_err(|error| CliError::usage(error.to_string()))
+/// The kind of source.
+enum Kind {
+    File,
+    Target {
+        snapshot: Position,
+        latest: Position,
+        /// The target has clusters that the new one does not replace.
+        has_rivals: bool,
+    },
+    /// With the account of what was taken.
+    Directory(String),
+}
+
+/// A restore with all defaults filled in.
+struct Job<'a> {
+    args: &'a Args,
+    access: Access,
+    url: String,
+    data_dir: PathBuf,
+    members: Vec<InitialMember>,
+    name: String,
+}
+
+/// Shows the progress of a restore from a target.
+pub(super) fn progress_by_step() -> impl FnMut(RestoreStep, u64, u64) {
+    let mut shown: Option<(RestoreStep, Progress)> = None;
+    move |step, done, total| {
+        shown.take_if(|(before, _)| *before != step);
+        let begin = || match step {
+            RestoreStep::Snapshot => (step, Progress::new("restoring", "bytes")),
+            RestoreStep::Replay => (step, Progress::new("replaying", "entries")),
+            RestoreStep::Read => (step, Progress::new("reading", "records")),
+        };
+        shown.get_or_insert_with(begin).1.at(done, total);
     }
 }
 
-/// The backups at the place that the arguments name; `None` if they name a file.
-async fn target(args: &Args) -> Result<Option<(SnapshotFolder, Backups)>, CliError> {
-    let config = ObjectStoreConfig::from_url(&args.file);
-    let has_choice = args.until.is_some() || args.cluster.is_some();
-    match config.folder() {
-        Some(path) if path.is_file() && has_choice => {
-            return Err(CliError::usage(
-                "--until and --cluster require the backup target; pass the directory that contains this file",
+impl Job<'_> {
+    /// Plans the member. `listed` is the catalog of the target that it is restored from.
+    async fn plan(
+        &self,
+        source: &RestoreSource,
+        listed: Option<&Catalog>,
+    ) -> Result<RestorePlan, CliError> {
+        let plan = quorate_backup::plan(
+            source,
+            &self.members,
+            &self.name,
+            &self.args.token,
+            self.args.drill,
+        );
+        let plan = plan.map_err(|error| CliError::usage(error.to_string()))?;
+        let id = &plan.cluster_id;
+        let own_target = self.own_target().await;
+        if listed
+            .into_iter()
+            .chain(&own_target)
+            .any(|catalog| catalog.cluster(id).is_some())
+        {
+            let problem = anyhow::anyhow!(
+                "this state has already been restored to these addresses, as cluster {id}, which has made backups; \
+                 nothing was restored"
+            );
+            return Err(CliError::failed(problem).hint(
+                "to restore it again, pass a new --token for every member. If that cluster is running, replace this \
+                 replica with `quorate member remove` and `member add`",
             ));
         }
-        Some(path) if !path.is_dir() => return Ok(None),
-        _ => {}
+        Ok(plan)
     }
-    let is_target = has_choice
-        || config.folder().is_some()
-        || config.is_whole_bucket()
-        || args.file.ends_with('/');
-    let folder = SnapshotFolder::from_config(&config)?;
-    match Backups::list(&folder).await {
-        Ok(backups) if is_target || !backups.0.is_empty() => Ok(Some((folder, backups))),
-        Err(error) if is_target => Err(error.into()),
-        // A key in a bucket may be readable by a user who may not list.
-        _ => Ok(None),
-    }
-}
 
-async fn from_target(
-    args: &Args,
-    folder: &SnapshotFolder,
-    backups: &Backups,
-) -> Result<Outcome, CliError> {
-    let found = RestorePoint::find(folder, backups, args.cluster.as_deref(), args.until).await;
-    let point = found.map_err(CliError::failed)?;
-    let plan = args.plan(&point.source)?;
-    let others = backups
-        .0
-        .keys()
-        .filter(|id| **id != point.source.cluster_id && args.cluster.is_none());
-    for other in others {
-        tell!(
-            "warning: the target also has a backup of cluster {other}; `--cluster {other}` restores that one"
-        );
-    }
-    let mut progress = (
-        RestoreStep::Snapshot,
-        Some(Progress::new("restoring", "bytes")),
-    );
-    let each = |step, done, total| {
-        if step != progress.0 {
-            progress = (step, None);
+    /// The catalog of the new cluster's target, if that is known and is not the source.
+    async fn own_target(&self) -> Option<Catalog> {
+        let store = self.access.config.backup().store;
+        if store.url.is_empty() || store.url == self.url || self.args.drill {
+            return None;
         }
-        progress
-            .1
-            .get_or_insert_with(|| Progress::new("replaying", "entries"))
-            .at(done, total);
-    };
-    let replayed = point
-        .restore(&plan, Destination::Directory(&args.data_dir), each)
-        .await;
-    drop(progress);
-    let replayed = replayed.map_err(CliError::failed)?;
-    for problem in &replayed.skipped {
-        tell!("warning: used an older snapshot instead of {problem}");
+        let listing = async {
+            match Target::open(&store).await? {
+                Some(target) => Catalog::read(&target).await.map(Some),
+                None => Ok(None),
+            }
+        };
+        let warn =
+            |error: &_| tell!("warning: cannot check that the new cluster ID is unused: {error}");
+        listing.await.inspect_err(warn).ok().flatten()
     }
-    Ok(Outcome {
-        plan,
-        source: point.source,
-        snapshot: (&replayed.snapshot).into(),
-        latest: Some(point.latest),
-    })
+
+    async fn run(&self) -> Result<Outcome, CliError> {
+        let store = self.access.config.store_at(&self.url);
+        let has_choice = self.args.until.is_some() || self.args.cluster.is_some();
+        let path = store.folder();
+        let is_replica = path
+            .as_ref()
+            .is_some_and(|it| it.join("identity.json").exists());
+        match &path {
+            Some(path) if has_choice && (is_replica || path.is_file()) => {
+                return Err(CliError::usage(
+                    "--until and --cluster require the backup target, not a snapshot file or a data directory",
+                ));
+            }
+            Some(path) if is_replica => return self.restore_directory(path).await,
+            Some(path) if !path.is_dir() => return self.restore_file().await,
+            _ => {}
+        }
+        let is_target = has_choice
+            || path.is_some()
+            || store.is_whole_bucket()
+            || self.url.ends_with('/')
+            || self.args.file.is_none();
+        let target = self.access.target(&self.url).await?;
+        match Catalog::read(&target).await {
+            Ok(catalog) if is_target || catalog.clusters().next().is_some() => {
+                self.restore_target(&target, &catalog).await
+            }
+            Err(error) if is_target => Err(error.into()),
+            // A key in a bucket may be readable by a user who may not list.
+            _ => self.restore_file().await,
+        }
+    }
+
+    async fn restore_target(
+        &self,
+        target: &Target,
+        catalog: &Catalog,
+    ) -> Result<Outcome, CliError> {
+        let found = RestorePoint::find(
+            target,
+            catalog,
+            self.args.cluster.as_deref(),
+            self.args.until,
+        )
+        .await;
+        let point = found.map_err(|error| match self.args.until {
+            Some(Until::Index(number)) if number >= UNIX_TIME_MIN => {
+                with_commands(error).hint(format!("for a Unix time, write --until @{number}"))
+            }
+            _ => with_commands(error),
+        })?;
+        let plan = self.plan(&point.source, Some(catalog)).await?;
+        let replayed = point.restore(
+            &plan,
+            Destination::Directory(&self.data_dir),
+            progress_by_step(),
+        );
+        let replayed = replayed.await.map_err(with_commands)?;
+        for problem in &replayed.skipped {
+            tell!("warning: used an older snapshot instead of {problem}");
+        }
+        let from = Kind::Target {
+            snapshot: (&replayed.snapshot).into(),
+            latest: point.latest,
+            has_rivals: !catalog
+                .latest_cluster()
+                .is_ok_and(|it| it.id == point.source.cluster_id),
+        };
+        Ok(Outcome {
+            plan,
+            source: point.source,
+            state: replayed.state,
+            from,
+        })
+    }
+
+    async fn restore_file(&self) -> Result<Outcome, CliError> {
+        let file = self.access.file(&self.url, false).await?;
+        let mut progress = Progress::new("verifying", "bytes");
+        let (summary, last) = file.verify(|done, total| progress.at(done, total)).await?;
+        drop(progress);
+        let source = RestoreSource::from(&summary);
+        let plan = self.plan(&source, None).await?;
+        let mut progress = Progress::new("restoring", "bytes");
+        let restored = restore_file(&file, &last, &plan, &self.data_dir, |done, total| {
+            progress.at(done, total)
+        });
+        Ok(Outcome {
+            state: restored.await.map_err(CliError::failed)?,
+            plan,
+            source,
+            from: Kind::File,
+        })
+    }
+
+    async fn restore_directory(&self, path: &Path) -> Result<Outcome, CliError> {
+        if path.canonicalize().ok() == self.data_dir.canonicalize().ok() {
+            return Err(CliError::usage(
+                "to restore a data directory in place, use `quorate recover`",
+            ));
+        }
+        let (_locked, survivor) = recovery::open_survivor(path).map_err(CliError::failed)?;
+        let newest =
+            recovery::find_newest(&self.access.config, self.access.keys.clone(), &survivor);
+        let newest = newest.await.map_err(CliError::failed)?;
+        let plan = self.plan(&newest.source, None).await?;
+        let restored = survivor.restore(&newest, &plan, Destination::Directory(&self.data_dir));
+        Ok(Outcome {
+            state: restored.await.map_err(CliError::failed)?,
+            plan,
+            from: Kind::Directory(recovery::describe(&newest)),
+            source: newest.source,
+        })
+    }
+
+    fn steps(&self, outcome: &Outcome) -> Vec<String> {
+        let RestoreSource {
+            cluster_id: old,
+            position,
+            ..
+        } = &outcome.source;
+        let mut steps = Vec::new();
+        if self.members.len() > 1 {
+            let same_state = match outcome.from {
+                Kind::Target { .. } => {
+                    format!(", with `--cluster {old} --until {}`", position.index)
+                }
+                _ => String::new(),
+            };
+            steps.push(format!(
+                "Restore the other members{same_state}. All must show the same cluster ID."
+            ));
+        }
+        steps.push(match self.members.len() {
+            1 => "Start the replica with this directory. Do not run `quorate init`.".to_owned(),
+            _ => "Start the replicas with these directories. Do not run `quorate init`.".to_owned(),
+        });
+        if self.args.drill {
+            steps.push(
+                "This is a drill, which makes no backups. When you are done, delete the directory."
+                    .to_owned(),
+            );
+            return steps;
+        }
+        if matches!(
+            outcome.from,
+            Kind::Target {
+                has_rivals: true,
+                ..
+            }
+        ) {
+            steps.push(
+                "The target has other clusters' backups. If the new cluster uses it and replaces them, run `quorate \
+                 snapshot adopt`."
+                    .to_owned(),
+            );
+        }
+        steps.extend(object_store_steps(outcome.state, old));
+        steps
+    }
 }
 
-async fn from_file(args: &Args) -> Result<Outcome, CliError> {
-    let file = existing(&args.file)?;
-    let mut progress = Progress::new("verifying", "bytes");
-    let (summary, last) = file.verify(|done, total| progress.at(done, total)).await?;
-    drop(progress);
-    let source = RestoreSource::from(&summary);
-    let plan = args.plan(&source)?;
-    let mut progress = Progress::new("restoring", "bytes");
-    let restored = backup::restore(&file, &last, &plan, &args.data_dir, |done, total| {
-        progress.at(done, total)
-    });
-    restored.await.map_err(CliError::failed)?;
-    Ok(Outcome {
-        plan,
-        snapshot: source.position,
-        source,
-        latest: None,
-    })
-}
-
-pub(super) async fn run(args: Args) -> Result<CommandOutput, CliError> {
-    let Outcome {
-        plan,
-        source,
-        snapshot,
-        latest,
-    } = match target(&args).await? {
-        Some((folder, backups)) => from_target(&args, &folder, &backups).await?,
-        None => from_file(&args).await?,
+pub(super) async fn run(
+    args: Args,
+    options: &BTreeSet<OsString>,
+) -> Result<CommandOutput, CliError> {
+    let access = args.access.load(options)?;
+    let config = &access.config;
+    if args.drill && (args.data_dir.is_none() || args.initial_cluster.is_empty()) {
+        return Err(CliError::usage(
+            "a drill needs its own --data-dir and --initial-cluster",
+        ));
+    }
+    let configured = Some(&config.data_dir).filter(|it| !it.as_os_str().is_empty());
+    let data_dir = args.data_dir.as_ref().or(configured).cloned();
+    let data_dir = data_dir
+        .ok_or_else(|| CliError::usage("specify --data-dir, or pass settings that have it"))?;
+    let (members, name) = members::resolve(&args.initial_cluster, args.name.as_deref(), config)?;
+    let job = Job {
+        url: access.url_or_target(args.file.as_deref())?,
+        args: &args,
+        access,
+        data_dir,
+        members,
+        name,
     };
-    let (state, drill) = (source.position, args.drill);
+    let outcome = job.run().await?;
+    let state = outcome.source.position;
+    let snapshot = match outcome.from {
+        Kind::Target { snapshot, .. } => snapshot,
+        _ => state,
+    };
     let view = Restored {
-        cluster_id: plan.cluster_id,
-        node_id: plan.node_id.0,
-        data_dir: args.data_dir.display().to_string(),
-        members: args.initial_cluster.len(),
-        drill,
+        cluster_id: outcome.plan.cluster_id.clone(),
+        node_id: outcome.plan.node_id.0,
+        data_dir: job.data_dir.display().to_string(),
+        members: job.members.len(),
+        drill: args.drill,
         snapshot_index: snapshot.index,
         snapshot_created_ms: snapshot.ms,
-        snapshot_cluster_id: source.cluster_id,
+        snapshot_cluster_id: outcome.source.cluster_id.clone(),
         index: state.index,
         time_ms: state.ms,
     };
@@ -242,53 +379,29 @@ pub(super) async fn run(args: Args) -> Result<CommandOutput, CliError> {
         ("cluster", view.cluster_id.clone()),
         ("node", format!("{} of {}", view.node_id, view.members)),
         ("directory", view.data_dir.clone()),
-        ("snapshot taken", snapshot.to_string()),
+        ("from cluster", view.snapshot_cluster_id.clone()),
     ];
-    let mut same_state = String::new();
-    if let Some(latest) = latest {
-        facts.push(("replayed until", state.to_string()));
-        if latest.index > state.index {
-            facts.push((
-                "not replayed",
-                format!("{} log entries, until {latest}", latest.index - state.index),
-            ));
+    let mut lost = ROLLED_BACK;
+    match &outcome.from {
+        Kind::File => facts.push(("snapshot taken", snapshot.to_string())),
+        Kind::Target { latest, .. } => {
+            facts.extend([
+                ("snapshot taken", snapshot.to_string()),
+                ("replayed until", state.to_string()),
+            ]);
+            if latest.index > state.index {
+                facts.push((
+                    "not replayed",
+                    format!("{} log entries, until {latest}", latest.index - state.index),
+                ));
+            }
         }
-        if view.members > 1 {
-            same_state = format!(
-                "Every member must show the same cluster id. If the backup target may change in the meantime, \
-                 restore the others with `--cluster {} --until {}`.\n",
-                view.snapshot_cluster_id, state.index
-            );
-        }
+        Kind::Directory(account) => lost = account,
     }
-    let facts = format_pairs(facts);
-    let old = &view.snapshot_cluster_id;
-    let objects = match drill {
-        true => format!(
-            "This is a drill: cluster {old} still owns the object store. When you are done, delete the data \
-             directory."
-        ),
-        false => format!(
-            "Nothing is deleted from the object store until this cluster adopts it. Once cluster {old} is \
-             permanently gone, run: quorate gc adopt --from {old}"
-        ),
-    };
     let text = format!(
-        "{facts}\n\n{ROLLED_BACK}\n\n{same_state}Once all members are restored, start `quorate server` with \
-         this directory; do not run `quorate init`. Then run `quorate check --objects`.\n{objects}"
+        "{}\n\n{lost}\n\n{}",
+        format_pairs(facts),
+        format_steps(&job.steps(&outcome))
     );
     CommandOutput::new(&view, text)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_member_is_a_name_and_two_addresses() {
-        assert!(parse_member("a=h:1=h:2").is_ok());
-        for text in ["a=h:1", "=h:1=h:2", "h:1=h:2", "a=b=c=d", ""] {
-            assert!(parse_member(text).is_err(), "{text}");
-        }
-    }
 }

@@ -1,5 +1,7 @@
 //! `quorate snapshot save`: streams one replica's state to a file or to stdout.
 
+use std::collections::BTreeSet;
+use std::ffi::OsString;
 use std::io;
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -12,7 +14,7 @@ use quorate_rpc::proto::quorate::admin::{SaveSnapshotRequest, SaveSnapshotRespon
 use tonic::{Status, Streaming};
 
 use super::target::Target;
-use super::{SnapshotView, at_ms};
+use super::{SnapshotView, access, at_ms};
 use crate::answer::CommandOutput;
 use crate::cmd::progress::Progress;
 use crate::cmd::{admin, refused, within};
@@ -33,10 +35,16 @@ pub(crate) struct Args {
     /// Include at least this log index, waiting for the replica to apply it if necessary
     #[arg(long, default_value_t = 0, value_name = "INDEX")]
     min_index: u64,
+    #[command(flatten)]
+    access: access::Args,
 }
 
-pub(super) async fn run(context: &Context, args: Args) -> Result<CommandOutput, CliError> {
-    let target = Target::at(&args.file)?;
+pub(super) async fn run(
+    context: &Context,
+    args: Args,
+    options: &BTreeSet<OsString>,
+) -> Result<CommandOutput, CliError> {
+    let target = Target::at(&args.file, args.access.load(options)?).await?;
     let client = context.client()?;
     let cancel = shutdown::token(false)?;
     let Source {
@@ -48,7 +56,7 @@ pub(super) async fn run(context: &Context, args: Args) -> Result<CommandOutput, 
     let (mut receiver, mut received) = (SnapshotReceiver::default(), 0);
     let frames = Box::pin(frames(messages).take_until(cancel.cancelled()));
     let bytes = target
-        .write(frames, |frame| match frame {
+        .write(first.bytes_estimate, frames, |frame| match frame {
             Some(frame) => {
                 receiver.push(frame)?;
                 received += frame.len() as u64;
@@ -69,7 +77,7 @@ pub(super) async fn run(context: &Context, args: Args) -> Result<CommandOutput, 
     }
     let view = SnapshotView::new(target.place(), bytes, &receiver.finish()?, None);
     let text = format!("saved from {replica}\n\n{}", view.text());
-    if matches!(target, Target::Stdout) {
+    if matches!(target, Target::Stdout(_)) {
         quorate_runtime::stderr::tell!("{text}");
         return Ok(CommandOutput::silent());
     }

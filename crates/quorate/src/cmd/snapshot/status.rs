@@ -1,6 +1,9 @@
 //! `quorate snapshot status`: verifies a snapshot file, reads every record and summarizes the contents.
 
-use super::{SnapshotView, existing};
+use std::collections::BTreeSet;
+use std::ffi::OsString;
+
+use super::{SnapshotView, access};
 use crate::answer::CommandOutput;
 use crate::cmd::progress::Progress;
 use crate::error::CliError;
@@ -9,17 +12,25 @@ use crate::error::CliError;
 pub(crate) struct Args {
     /// Snapshot file: a path, file:///path or s3://bucket/key
     file: String,
+    #[command(flatten)]
+    access: access::Args,
 }
 
 #[cfg(test)]
 impl Args {
     pub(super) fn of(file: String) -> Self {
-        Self { file }
+        Self {
+            file,
+            access: access::Args::default(),
+        }
     }
 }
 
-pub(super) async fn run(args: Args) -> Result<CommandOutput, CliError> {
-    let file = existing(&args.file)?;
+pub(super) async fn run(
+    args: Args,
+    options: &BTreeSet<OsString>,
+) -> Result<CommandOutput, CliError> {
+    let file = args.access.load(options)?.file(&args.file, false).await?;
     // The system's folder for temporary files: `TMPDIR`.
     let scratch = tempfile::tempdir()?;
     let mut progress = Progress::new("reading", "bytes");

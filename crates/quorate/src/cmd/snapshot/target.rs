@@ -4,9 +4,9 @@ use std::io::{self, IsTerminal};
 
 use bytes::Bytes;
 use futures::Stream;
-use quorate_backup::{SnapshotFile, send_snapshot};
-use quorate_objects::ObjectStoreConfig;
+use quorate_backup::{Encryption, SnapshotFile, send_snapshot};
 
+use super::access::Access;
 use crate::error::CliError;
 
 /// The name of stdout.
@@ -14,7 +14,7 @@ const STDOUT: &str = "-";
 
 pub(super) enum Target {
     File(SnapshotFile),
-    Stdout,
+    Stdout(Encryption),
 }
 
 impl Target {
@@ -22,30 +22,30 @@ impl Target {
     ///
     /// # Errors
     /// It is no file that can be written, or a terminal.
-    pub(super) fn at(place: &str) -> Result<Self, CliError> {
+    pub(super) async fn at(place: &str, access: Access) -> Result<Self, CliError> {
         if place != STDOUT {
-            let file = SnapshotFile::from_config(&ObjectStoreConfig::from_url(place), true)?;
-            return Ok(Self::File(file));
+            return Ok(Self::File(access.file(place, true).await?));
         }
         if io::stdout().is_terminal() {
             return Err(CliError::usage(
                 "cannot write a binary snapshot to a terminal: redirect stdout to a file or a pipe",
             ));
         }
-        Ok(Self::Stdout)
+        Ok(Self::Stdout(access.keys))
     }
 
     /// Writes a snapshot and gives its size; see [`SnapshotFile::write`]. After an error, stdout may have got a part of
     /// it.
     pub(super) async fn write(
         &self,
+        bytes_estimate: u64,
         frames: impl Stream<Item = io::Result<Bytes>> + Unpin,
         check: impl FnMut(Option<&Bytes>) -> io::Result<()>,
     ) -> Result<u64, CliError> {
         match self {
-            Self::File(file) => Ok(file.write(frames, check).await?),
-            Self::Stdout => {
-                Ok(send_snapshot(tokio::io::stdout(), self.place(), frames, check).await?)
+            Self::File(file) => Ok(file.write(bytes_estimate, frames, check).await?),
+            Self::Stdout(keys) => {
+                Ok(send_snapshot(tokio::io::stdout(), self.place(), keys, frames, check).await?)
             }
         }
     }
@@ -54,7 +54,7 @@ impl Target {
     pub(super) fn place(&self) -> &str {
         match self {
             Self::File(file) => file.display_name(),
-            Self::Stdout => "stdout",
+            Self::Stdout(_) => "stdout",
         }
     }
 }

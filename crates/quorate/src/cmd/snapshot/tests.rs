@@ -5,7 +5,11 @@ use crate::error::Exit;
 const FIRST_FORMAT: &str = "../raft-store/tests/data/format-1.snapshot";
 
 async fn status_of(path: &std::path::Path) -> Result<CommandOutput, CliError> {
-    status::run(status::Args::of(path.display().to_string())).await
+    status::run(
+        status::Args::of(path.display().to_string()),
+        &BTreeSet::new(),
+    )
+    .await
 }
 
 #[tokio::test]

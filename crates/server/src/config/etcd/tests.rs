@@ -62,15 +62,9 @@ fn single_dashes_and_variables_work_and_a_revision_count_is_not_hours() {
     assert_eq!(config.data_dir, PathBuf::from("/etcd"));
     assert_eq!(config.etcd_addr().unwrap(), "etcd:2379");
     assert_eq!(config.etcd.quotas, [(String::new(), 4 << 30)].into());
-    assert_eq!(config.etcd.history_age, Config::default().etcd.history_age);
-    assert_eq!(
-        translation.ignored,
-        [
-            "--snapshot-count",
-            "--auto-compaction-mode",
-            "--auto-compaction-retention"
-        ]
-    );
+    assert_eq!(config.etcd.history_revisions, 1000);
+    assert_eq!(config.etcd.history_age, FOREVER);
+    assert_eq!(translation.ignored, ["--snapshot-count"]);
     assert_eq!(
         translation.warnings,
         ["not etcd settings, and ignored: ETCD_VERSION"]

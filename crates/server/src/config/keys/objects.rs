@@ -1,7 +1,7 @@
 //! Settings for garbage collection, the object store and backups.
 
 use super::Key;
-use crate::config::kind::{MANY, Maybe, Rate, Switch, Text, Time, count};
+use crate::config::kind::{MANY, Maybe, Path, Rate, Switch, Text, Time, count};
 use crate::config::parse::{H, S};
 
 pub(super) static KEYS: &[Key] = &[
@@ -122,7 +122,28 @@ pub(super) static KEYS: &[Key] = &[
         Immediately,
         count(1..=1_000_000),
         snapshot.keep,
-        "number of scheduled snapshots to keep; this cluster's older snapshots are deleted, along with the archived log that follows them"
+        "minimum number of snapshots to keep; the backup reaches back quorate.snapshot.schedule × (keep − 1), and this cluster's older files are deleted"
+    ),
+    key!(
+        "quorate.snapshot.encryptionKeyFile",
+        AfterRestart,
+        Maybe(Path),
+        snapshot.encryption_key_file,
+        "file of age keys: the first encrypts the backup, and all decrypt it; changes of its contents apply without a restart"
+    ),
+    key!(
+        "quorate.snapshot.verify",
+        Immediately,
+        Switch,
+        snapshot.verify,
+        "regularly tests the backup by restoring it into a temporary directory, on a follower if there is one"
+    ),
+    key!(
+        "quorate.snapshot.verifyInterval",
+        Immediately,
+        Time(H),
+        snapshot.verify_interval,
+        "interval between test restores"
     ),
     key!(
         "quorate.snapshot.transferRate",

@@ -4,7 +4,7 @@ use super::Key;
 use crate::config::ETCD_REQUEST_BYTES_MAX;
 use crate::config::disk::RESERVE_MIN;
 use crate::config::kind::{
-    HostPort, List, MANY, Path, Quotas, SIZE, Text, Time, count, size_from, size_within,
+    HostPort, List, MANY, Path, Quotas, SIZE, Switch, Text, Time, count, size_from, size_within,
 };
 use crate::config::parse::{H, MS, S};
 
@@ -39,6 +39,20 @@ pub(super) static KEYS: &[Key] = &[
         "text that must be the same on all replicas of quorate.cluster.initial"
     ),
     key!(
+        "quorate.cluster.ignoreBackup",
+        AfterRestart,
+        Switch,
+        initial_cluster.ignores_backup,
+        "forms a new cluster even if quorate.snapshot.target cannot be listed or has another cluster's backup, and recovers from a lost quorum without the archive; unset it afterwards"
+    ),
+    key!(
+        "quorate.cluster.forceNew",
+        AfterRestart,
+        Switch,
+        initial_cluster.force_new,
+        "runs `quorate recover` at startup; while the setting stays, later starts do not repeat it"
+    ),
+    key!(
         "quorate.etcd.requestBytesMax",
         Immediately,
         size_within(1..=ETCD_REQUEST_BYTES_MAX),
@@ -65,6 +79,13 @@ pub(super) static KEYS: &[Key] = &[
         SIZE,
         etcd.history_bytes_max,
         "maximum size of the MVCC history; the oldest revisions are compacted first"
+    ),
+    key!(
+        "quorate.etcd.historyRevisions",
+        Immediately,
+        count(0..=i64::MAX as u64),
+        etcd.history_revisions,
+        "number of revisions of MVCC history to keep, besides those of the last 30 s; 0 means no limit"
     ),
     key!(
         "quorate.etcd.quotas",

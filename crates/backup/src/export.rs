@@ -5,12 +5,12 @@ use std::time::Duration;
 use futures::StreamExt;
 use futures::stream::{self, BoxStream};
 use quorate_leadership::snapshots::in_time;
+use quorate_leadership::{CoordError, Result};
 use quorate_raft_store::{SnapshotExport, SnapshotOrigin};
 use quorate_rpc::proto::quorate::admin::{SaveSnapshotRequest, SaveSnapshotResponse};
 use tonic::Status;
 
-use crate::coordinator::Coordinator;
-use crate::error::{CoordError, Result};
+use crate::subsystem::Backup;
 
 /// How long a replica that is behind may take to apply the requested log index.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(30);
@@ -18,25 +18,25 @@ const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(30);
 /// Frames on their way to a client.
 pub type SnapshotStream = BoxStream<'static, std::result::Result<SaveSnapshotResponse, Status>>;
 
-impl Coordinator {
+impl Backup {
     /// Reads this replica's state. Also returns its time, in milliseconds since the Unix epoch: now if it `is_current`.
     ///
     /// # Errors
     /// Too many snapshots are being read already, or the disk failed.
     pub(crate) async fn read_snapshot(&self, is_current: bool) -> Result<(u64, SnapshotExport)> {
-        let permit = self.node().snapshot_permit()?;
+        let permit = self.node.snapshot_permit()?;
         let failed = |error: std::io::Error| CoordError::Internal(format!("snapshot: {error}"));
-        let now_ms = self.node().clocks_ms();
+        let now_ms = self.node.clocks_ms();
         let created_ms = match is_current {
             true => now_ms,
-            false => self.state().now().ms().clamp(1, now_ms.max(1)),
+            false => self.node.state().now().ms().clamp(1, now_ms.max(1)),
         };
         let origin = SnapshotOrigin {
-            cluster_id: self.consensus().cluster_id(),
+            cluster_id: self.node.consensus().cluster_id(),
             created_ms,
             release: env!("CARGO_PKG_VERSION").into(),
         };
-        let read = self.consensus().store().export(origin).await;
+        let read = self.node.consensus().store().export(origin).await;
         let mut read = read.map_err(failed)?;
         // The permit is released after the last frame.
         let holding = move |_: &_| {
@@ -57,7 +57,8 @@ impl Coordinator {
         is_current: bool,
     ) -> Result<SnapshotStream> {
         let index = request.min_index;
-        self.consensus()
+        self.node
+            .consensus()
             .wait_applied(index, CATCH_UP_TIMEOUT)
             .await?;
         let (created_ms, read) = self.read_snapshot(is_current).await?;

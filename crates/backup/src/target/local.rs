@@ -1,11 +1,11 @@
-//! Writes a local file in chunks, next to the file that it will replace.
+//! Writes local files and directories that only their owner can read.
 //!
-//! Invariants: the file gets its final name only when it is complete and durable. Writeback of each chunk starts before
+//! Invariants: a file gets its final name only when it is complete and durable. Writeback of each chunk starts before
 //! the next is written, because one large fsync would delay others, such as those of a replica's WAL.
 
-use std::fs::File;
+use std::fs::{DirBuilder, File};
 use std::io;
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -21,11 +21,11 @@ pub(super) struct LocalFile {
     /// Path of the unfinished file.
     staged: PathBuf,
     written: u64,
-    is_left: bool,
+    is_staged: bool,
 }
 
 impl LocalFile {
-    /// Begins a file in a folder that exists.
+    /// Begins a file in a directory that exists.
     pub(super) async fn begin(path: PathBuf) -> object_store::Result<Self> {
         blocking(move || {
             let (file, staged) = stage(&path)?;
@@ -34,17 +34,17 @@ impl LocalFile {
                 path,
                 staged,
                 written: 0,
-                is_left: true,
+                is_staged: true,
             })
         })
         .await
     }
 
-    /// Adds a piece.
-    pub(super) async fn put(&mut self, piece: Bytes) -> object_store::Result<()> {
+    /// Appends a chunk.
+    pub(super) async fn put(&mut self, chunk: Bytes) -> object_store::Result<()> {
         let (file, at) = (self.file.clone(), self.written);
-        self.written += piece.len() as u64;
-        blocking(move || write_piece(&file, at, &piece)).await
+        self.written += chunk.len() as u64;
+        blocking(move || write_chunk(&file, at, &chunk)).await
     }
 
     /// Gives the file its name, once all of it is on disk.
@@ -52,17 +52,17 @@ impl LocalFile {
         blocking(move || {
             self.file.sync_all()?;
             std::fs::rename(&self.staged, &self.path)?;
-            self.is_left = false;
-            let folder = self
+            self.is_staged = false;
+            let directory = self
                 .path
                 .parent()
-                .filter(|folder| !folder.as_os_str().is_empty());
-            File::open(folder.unwrap_or(Path::new(".")))?.sync_all()
+                .filter(|directory| !directory.as_os_str().is_empty());
+            File::open(directory.unwrap_or(Path::new(".")))?.sync_all()
         })
         .await
     }
 
-    /// Gives the file up, and deletes what was written.
+    /// Deletes what was written.
     pub(super) async fn abort(self) -> object_store::Result<()> {
         blocking(move || {
             drop(self);
@@ -72,18 +72,42 @@ impl LocalFile {
     }
 }
 
-/// Deletes the unfinished files in a folder whose final names `is_meant` accepts.
+/// Whether a directory exists. Anything else at that path is an error.
+pub(super) async fn is_directory(path: PathBuf) -> object_store::Result<bool> {
+    blocking(move || match std::fs::read_dir(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
+        found => found.map(|_| true),
+    })
+    .await
+}
+
+/// Creates a directory and its missing parents, durably.
+pub(super) async fn create_directory(path: PathBuf) -> object_store::Result<()> {
+    blocking(move || {
+        let path = std::path::absolute(path)?;
+        let missing = path.ancestors().take_while(|it| !it.is_dir()).count();
+        DirBuilder::new()
+            .recursive(true)
+            .mode(0o700)
+            .create(&path)?;
+        let mut parents = path.ancestors().skip(1).take(missing);
+        parents.try_for_each(|parent| File::open(parent)?.sync_all())
+    })
+    .await
+}
+
+/// Deletes the unfinished files in a directory whose final names `is_abandoned` accepts.
 pub(super) async fn delete_unfinished(
-    folder: PathBuf,
-    is_meant: impl Fn(&str) -> bool + Send + 'static,
+    directory: PathBuf,
+    is_abandoned: impl Fn(&str) -> bool + Send + 'static,
 ) -> object_store::Result<()> {
     blocking(move || {
-        for entry in std::fs::read_dir(&folder)? {
+        for entry in std::fs::read_dir(&directory)? {
             let staged = entry?.file_name();
             let name = staged.to_str().filter(|name| is_half_written(name));
             let whole = name.and_then(|name| name.split('#').next());
-            if whole.is_some_and(&is_meant) {
-                std::fs::remove_file(folder.join(&staged))?;
+            if whole.is_some_and(&is_abandoned) {
+                std::fs::remove_file(directory.join(&staged))?;
                 tracing::info!(file = ?staged, "deleted an incomplete backup file");
             }
         }
@@ -98,7 +122,12 @@ fn stage(path: &Path) -> io::Result<(File, PathBuf)> {
     loop {
         let mut staged = path.as_os_str().to_owned();
         staged.push(format!("#{number}"));
-        match File::create_new(&staged) {
+        match File::options()
+            .write(true)
+            .create_new(true)
+            .mode(0o600)
+            .open(&staged)
+        {
             Ok(file) => return Ok((file, staged.into())),
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => number += 1,
             Err(error) => return Err(error),
@@ -117,11 +146,11 @@ async fn blocking<T: Send + 'static>(
         })
 }
 
-fn write_piece(file: &File, at: u64, piece: &[u8]) -> io::Result<()> {
-    file.write_all_at(piece, at)?;
+fn write_chunk(file: &File, at: u64, chunk: &[u8]) -> io::Result<()> {
+    file.write_all_at(chunk, at)?;
     // On this advice, Linux begins to write the range to disk and does not wait for it. That is only a hint:
     // the sync at the end is what counts.
-    let range = i64::try_from(at).ok().zip(i64::try_from(piece.len()).ok());
+    let range = i64::try_from(at).ok().zip(i64::try_from(chunk.len()).ok());
     if let Some((begin, length)) = range {
         let _ = posix_fadvise(file, begin, length, PosixFadviseAdvice::POSIX_FADV_DONTNEED);
     }
@@ -130,7 +159,7 @@ fn write_piece(file: &File, at: u64, piece: &[u8]) -> io::Result<()> {
 
 impl Drop for LocalFile {
     fn drop(&mut self) {
-        if self.is_left
+        if self.is_staged
             && let Err(error) = std::fs::remove_file(&self.staged)
         {
             tracing::warn!(%error, file = %self.staged.display(), "failed to delete an incomplete snapshot file");

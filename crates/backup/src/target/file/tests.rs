@@ -1,7 +1,6 @@
 #![allow(clippy::unwrap_used)]
 use std::sync::Arc;
 
-use futures::stream;
 use quorate_raft_store::{MemDisk, SnapshotOrigin, open_mem};
 use quorate_replica::MetaMachine;
 
@@ -21,11 +20,9 @@ async fn frames() -> Vec<io::Result<Bytes>> {
     read.frames.collect().await
 }
 
-fn at(path: &std::path::Path, to_write: bool) -> Result<SnapshotFile, BackupError> {
-    SnapshotFile::from_config(
-        &ObjectStoreConfig::from_url(path.display().to_string()),
-        to_write,
-    )
+async fn at(path: &std::path::Path, to_write: bool) -> Result<SnapshotFile, BackupError> {
+    let config = ObjectStoreConfig::from_url(path.display().to_string());
+    SnapshotFile::open(&config, Encryption::default(), to_write).await
 }
 
 fn names(folder: &std::path::Path) -> Vec<String> {
@@ -36,9 +33,9 @@ fn names(folder: &std::path::Path) -> Vec<String> {
 }
 
 async fn written(path: &std::path::Path) -> SnapshotFile {
-    let file = at(path, true).unwrap();
+    let file = at(path, true).await.unwrap();
     let size = file
-        .write(stream::iter(frames().await), |_| Ok(()))
+        .write(0, stream::iter(frames().await), |_| Ok(()))
         .await
         .unwrap();
     assert_eq!(size, std::fs::metadata(path).unwrap().len());
@@ -65,9 +62,9 @@ async fn a_snapshot_that_breaks_off_leaves_the_old_file() {
     let mut broken = frames().await;
     broken.pop();
     broken.push(Err(io::Error::other("the line is dead")));
-    let error = file.write(stream::iter(broken), |_| Ok(())).await;
+    let error = file.write(0, stream::iter(broken), |_| Ok(())).await;
     assert!(matches!(error, Err(BackupError::Source { .. })));
-    let refused = file.write(stream::iter(frames().await), |frame| match frame {
+    let refused = file.write(0, stream::iter(frames().await), |frame| match frame {
         Some(_) => Ok(()),
         None => Err(io::Error::other("not whole")),
     });
@@ -97,21 +94,78 @@ async fn every_changed_byte_and_every_cut_is_refused_with_its_place() {
     assert!(file.verify(|_, _| {}).await.is_err());
 }
 
-#[test]
-fn what_is_no_file_is_refused_by_name() {
+#[tokio::test]
+async fn what_is_no_file_is_refused_by_name() {
     let folder = tempfile::tempdir().unwrap();
-    let says = |path: &std::path::Path, to_write| at(path, to_write).unwrap_err().to_string();
-    assert!(says(folder.path(), true).contains("is a directory"));
-    let missing = folder.path().join("a/b");
-    assert!(says(&missing, false).ends_with("does not exist"));
-    assert!(!missing.parent().unwrap().exists());
-    let bucket = SnapshotFile::from_config(&ObjectStoreConfig::from_url("s3://bucket"), true);
-    assert!(bucket.unwrap_err().to_string().contains("is a bucket"));
+    let says =
+        async |path: &str, to_write| at(path.as_ref(), to_write).await.unwrap_err().to_string();
+    let directory = folder.path().display().to_string();
+    assert!(says(&directory, true).await.contains("is a directory"));
+    assert!(
+        says(&format!("{directory}/a/b"), false)
+            .await
+            .ends_with("does not exist")
+    );
+    assert!(!folder.path().join("a").exists());
+    assert!(says("s3://bucket", true).await.contains("is a bucket"));
+    let of_etcd = at("../../tests/data/etcd-3.5.snapshot".as_ref(), false)
+        .await
+        .unwrap();
+    let error = of_etcd.verify(|_, _| {}).await.unwrap_err();
+    assert!(
+        error.to_string().contains("migrate etcd --from-file"),
+        "{error}"
+    );
+}
+
+#[tokio::test]
+async fn an_encrypted_snapshot_needs_its_key_and_every_byte() {
+    let folder = tempfile::tempdir().unwrap();
+    let path = folder.path().join("a");
+    let plain = written(&path).await;
+    let with_new_key = || SnapshotFile {
+        encryption: Encryption::parse(&crate::generate_key()).unwrap(),
+        ..plain.clone()
+    };
+    let error_of = async |file: &SnapshotFile| file.verify(|_, _| {}).await.unwrap_err();
+    let file = with_new_key();
+    assert!(
+        error_of(&file)
+            .await
+            .to_string()
+            .contains("--allow-unencrypted")
+    );
+    file.write(0, stream::iter(frames().await), |_| Ok(()))
+        .await
+        .unwrap();
+    assert_eq!(
+        file.verify(|_, _| {}).await.unwrap().0.manifest.cluster_id,
+        "c"
+    );
+    assert!(
+        error_of(&plain)
+            .await
+            .to_string()
+            .contains("--encryption-key-file")
+    );
+    assert!(
+        error_of(&with_new_key())
+            .await
+            .to_string()
+            .contains("not in the key file")
+    );
+    let good = std::fs::read(&path).unwrap();
+    std::fs::write(&path, &good[..good.len() - 1]).unwrap();
+    assert!(error_of(&file).await.is_bad_snapshot());
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_program_that_takes_nothing_ends_the_save() {
     let (stream, _program) = tokio::io::duplex(8);
-    let sent = send_snapshot(stream, "there", stream::iter(frames().await), |_| Ok(())).await;
+    let keys = Encryption::default();
+    let sent = send_snapshot(stream, "there", &keys, stream::iter(frames().await), |_| {
+        Ok(())
+    })
+    .await;
     assert!(matches!(sent, Err(BackupError::Silent { .. })), "{sent:?}");
 }

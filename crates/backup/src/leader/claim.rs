@@ -1,0 +1,193 @@
+//! Makes a target the cluster's: writes a record there, then commits the record's number.
+//!
+//! If the leader fails in between, the next one writes another record, and the first does no harm.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use quorate_leadership::CoordError;
+use quorate_meta::pb::{BackupDestination, update_backup::Update};
+use quorate_meta::{RejectReason, feature};
+use quorate_rpc::proto::quorate::admin::AdoptBackupTargetResponse;
+
+use super::Scope;
+use crate::catalog::Catalog;
+use crate::encryption::Encryption;
+use crate::error::BackupError;
+use crate::subsystem::Backup;
+use crate::survey::Survey;
+use crate::target::{ClusterRecord, RecordName, Target};
+
+/// How long an adoption waits for the next listing.
+const SURVEY_WAIT: Duration = Duration::from_secs(5);
+
+/// Which clusters at a target a record replaces.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Replaces {
+    Ancestors,
+    All,
+}
+
+impl Backup {
+    fn can_record(&self) -> bool {
+        self.node.state().feature_level() >= feature::KNOWN_BACKUP
+    }
+
+    fn destination(&self, target_id: u64, keys: &Encryption) -> BackupDestination {
+        BackupDestination {
+            cluster_id: self.node.consensus().cluster_id(),
+            target_id,
+            url: self.settings().store.redacted_url(),
+            key_id: keys.key_id().to_owned(),
+        }
+    }
+
+    /// Records the surveyed target if the cluster has none, and otherwise a change of its URL or key. Returns whether
+    /// the target has changed, so that the survey is outdated.
+    pub(super) async fn update_destination(
+        &self,
+        scope: &Scope,
+        survey: &Survey,
+    ) -> Result<bool, BackupError> {
+        if !self.can_record() {
+            return Ok(false);
+        }
+        let _claiming = scope.claiming.lock().await;
+        let Some(recorded) = self.recorded() else {
+            self.claim(scope, &survey.target, &survey.catalog, Replaces::Ancestors)
+                .await?;
+            return Ok(true);
+        };
+        if !survey
+            .own()
+            .is_some_and(|own| own.has_record(recorded.target_id))
+        {
+            return Ok(true);
+        }
+        let current = self.destination(recorded.target_id, survey.target.encryption());
+        if current != recorded {
+            scope.propose(Update::Destination(current)).await?;
+        }
+        Ok(false)
+    }
+
+    /// Returns the other clusters at the target that this one now replaces.
+    async fn claim(
+        &self,
+        scope: &Scope,
+        target: &Target,
+        catalog: &Catalog,
+        replaces: Replaces,
+    ) -> Result<Vec<String>, BackupError> {
+        let cluster_id = self.node.consensus().cluster_id();
+        let ancestors = self.node.state().backup().ancestors.clone();
+        let ancestors: Vec<_> = ancestors
+            .into_iter()
+            .map(|it| (it.cluster_id, it.index))
+            .collect();
+        let mut ends: BTreeMap<String, u64> = ancestors.iter().cloned().collect();
+        let mut replaced = Vec::new();
+        for other in catalog.clusters().filter(|it| it.id != cluster_id) {
+            if replaces == Replaces::All || ends.contains_key(&other.id) {
+                let end = ends.entry(other.id.clone()).or_default();
+                *end = other.last_index().max(*end);
+                replaced.push(other.id.clone());
+            }
+        }
+        // Timestamps never go back, also under another leader.
+        let previous = self.recorded().map_or(0, |it| it.target_id);
+        let target_id = scope.epoch.clock.stamp().0.max(previous + 1);
+        let name = RecordName {
+            cluster_id,
+            target_id,
+        };
+        let record = ClusterRecord::new(ancestors.into_iter().next(), ends);
+        target.write_record(&name, &record).await?;
+        let destination = self.destination(target_id, target.encryption());
+        scope.propose(Update::Destination(destination)).await?;
+        Ok(replaced)
+    }
+
+    /// Claims the configured target instead of the recorded one.
+    async fn claim_anew(
+        &self,
+        scope: &Scope,
+        keys: Encryption,
+        replaces: Replaces,
+    ) -> Result<Vec<String>, BackupError> {
+        let claiming = scope.claiming.lock().await;
+        Target::create(&self.settings().store).await?;
+        let target = self.open_target(keys).await?;
+        let catalog = Catalog::read_latest(&target).await?;
+        let replaced = self.claim(scope, &target, &catalog, replaces).await?;
+        drop(claiming);
+        let request = scope.request_survey();
+        // So that the alarms are current when the operator looks at them.
+        let surveyed = scope.wait_for(|it| (it.surveyed_request >= request).then_some(()));
+        let _slow = tokio::time::timeout(SURVEY_WAIT, surveyed).await;
+        Ok(replaced)
+    }
+
+    /// Moves the backup to the configured target if that has another URL than the recorded one, and is not the same
+    /// place. The caller has checked that all members have this URL, so the change is intended.
+    ///
+    /// # Errors
+    /// The new target cannot be written, or the key is not the cluster's.
+    pub async fn follow_changed_target(&self) -> Result<(), BackupError> {
+        let (url, recorded) = (self.settings().store.redacted_url(), self.recorded());
+        let Some((scope, recorded)) = self.active_scope().zip(recorded) else {
+            return Ok(());
+        };
+        if url.is_empty() || url == recorded.url || scope.progress.borrow().survey.is_some() {
+            return Ok(());
+        }
+        let keys = self.fitting_keys()?;
+        match self.check_target().await {
+            Err(BackupError::Mismatch(_)) => {
+                self.claim_anew(&scope, keys, Replaces::Ancestors).await?
+            }
+            same_place_or_unknown => return same_place_or_unknown,
+        };
+        let what = format!("Moved the backup from {} to {url}", recorded.url);
+        Ok(scope.epoch.record_action("backup", what).await?)
+    }
+
+    /// Makes this replica's target and key the cluster's, on an operator's order. The cluster replaces all others there.
+    /// If this replica has no target, the cluster has no backup from now on.
+    ///
+    /// # Errors
+    /// This replica does not lead, the cluster is a drill or not fully upgraded, or the target cannot be written.
+    pub async fn adopt_target(&self) -> Result<AdoptBackupTargetResponse, CoordError> {
+        let rejected = |why: String| CoordError::Rejected(RejectReason::IllegalState, why);
+        if !self.node.is_leading() {
+            return Err(self.node.not_leading());
+        }
+        if !self.can_record() {
+            return Err(rejected("upgrade all replicas first".to_owned()));
+        }
+        let Some(scope) = self.active_scope() else {
+            return Err(rejected(match self.node.state().is_drill() {
+                true => "this cluster is a drill, which makes no backups".to_owned(),
+                false => {
+                    "the cluster has no backup, and quorate.snapshot.target is not set".to_owned()
+                }
+            }));
+        };
+        let settings = self.settings();
+        if settings.snapshot.target.is_empty() {
+            let none = self.destination(0, &Encryption::default());
+            scope.propose(Update::Destination(none)).await?;
+            return Ok(AdoptBackupTargetResponse::default());
+        }
+        let adopting = async { self.claim_anew(&scope, self.keys()?, Replaces::All).await };
+        let replaced_cluster_ids = adopting.await.map_err(|error| match error {
+            BackupError::Replica(error) => error,
+            other => rejected(other.to_string()),
+        })?;
+        Ok(AdoptBackupTargetResponse {
+            target: settings.store.redacted_url(),
+            encrypted: settings.snapshot.encryption_key_file.is_some(),
+            replaced_cluster_ids,
+        })
+    }
+}

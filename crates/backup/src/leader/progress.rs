@@ -1,0 +1,159 @@
+//! How far the backup can be restored: what the last listing of the target showed, plus the pieces written since.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use crate::catalog::Position;
+use crate::survey::Survey;
+
+/// What the leader's loops know about the backup.
+#[derive(Debug, Default)]
+pub(crate) struct Progress {
+    /// The last listing; `None` before the first, and while this leader must not write to the target.
+    pub survey: Option<Arc<Survey>>,
+    /// The last request for a survey that it reflects.
+    pub surveyed_request: u64,
+    /// The latest state that the catalog of that listing restores, and when the cluster had it.
+    pub listed: Option<(u64, Instant)>,
+    /// The newest snapshot in it.
+    pub snapshot: Option<Position>,
+    /// The listing must reach this index. The pieces after it were written later, and continue each other. `None` until
+    /// the archiver has found its chain.
+    pub continuous_from: Option<u64>,
+    /// The last index of that chain.
+    pub archived_index: u64,
+    /// The backup needs a snapshot at this index or later.
+    pub snapshot_from: u64,
+    /// When the oldest write was proposed that is not archived yet.
+    pub oldest_write: Option<Instant>,
+    /// Since when writes may be missing, while there is a [`problem`](Self::problem).
+    unrestorable_since: Option<Instant>,
+    /// The archive promises the files of all states from this time on; 0 until that is known.
+    pub files_since_ms: u64,
+    /// Why the last attempt of each loop failed.
+    pub survey_error: Option<String>,
+    pub archive_error: Option<String>,
+    pub snapshot_error: Option<String>,
+    /// Why a restore does not choose this cluster.
+    pub foreign: Option<String>,
+    /// Why no replica could run the test restore that is due.
+    pub declined: Option<String>,
+}
+
+fn earliest(a: Option<Instant>, b: Option<Instant>) -> Option<Instant> {
+    a.into_iter().chain(b).min()
+}
+
+impl Progress {
+    /// The progress of a leader that has not seen the target yet.
+    pub fn behind_since(since: Instant) -> Self {
+        Self {
+            unrestorable_since: Some(since),
+            ..Self::default()
+        }
+    }
+
+    /// Applies a change, and keeps the lag consistent with it.
+    pub fn change(&mut self, change: impl FnOnce(&mut Self)) {
+        let before = earliest(self.unrestorable_since, self.oldest_write);
+        change(self);
+        // Everything after the listed state is lost if the chain is broken.
+        let broken = self
+            .listed
+            .filter(|(index, _)| Some(*index) < self.continuous_from);
+        let since = earliest(
+            before.or_else(|| Some(Instant::now())),
+            broken.map(|(_, at)| at),
+        );
+        self.unrestorable_since = self.problem().and(since);
+    }
+
+    /// Whether no snapshot leads to the chain of pieces.
+    pub fn needs_snapshot(&self) -> bool {
+        self.continuous_from.is_some()
+            && (self.listed.map(|(index, _)| index) < self.continuous_from
+                || self.snapshot.map(|it| it.index) < Some(self.snapshot_from))
+    }
+
+    /// The index that a restore reaches; `None` if it may fail.
+    pub fn restorable_index(&self) -> Option<u64> {
+        let (listed, _) = self.continuous_from.and(self.listed)?;
+        (!self.needs_snapshot()).then(|| listed.max(self.archived_index))
+    }
+
+    /// The age of the oldest write that a restore may lack.
+    pub fn lag(&self) -> Duration {
+        let since = earliest(self.unrestorable_since, self.oldest_write);
+        since.map_or(Duration::ZERO, |since| since.elapsed())
+    }
+
+    /// Why the backup is not known to have every archived write, or does not get new ones.
+    pub fn problem(&self) -> Option<&str> {
+        let waiting = match self.continuous_from {
+            None => Some("the target has not been listed yet"),
+            Some(_) if self.needs_snapshot() => Some(
+                self.snapshot_error
+                    .as_deref()
+                    .unwrap_or("a new snapshot is being saved"),
+            ),
+            Some(_) => None,
+        };
+        let error = self
+            .survey_error
+            .as_deref()
+            .or(self.archive_error.as_deref());
+        error.or(waiting)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::time::advance;
+
+    use super::*;
+
+    fn listed(progress: &mut Progress, index: u64, at: Instant, snapshot: u64) {
+        progress.change(|it| {
+            it.listed = Some((index, at));
+            it.snapshot = Some(Position {
+                index: snapshot,
+                ms: 0,
+            });
+            it.continuous_from = Some(it.archived_index);
+        });
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_lag_is_what_a_restore_would_lose() {
+        let began = Instant::now();
+        let mut progress = Progress::behind_since(began);
+        advance(Duration::from_secs(3)).await;
+        assert_eq!(
+            (progress.restorable_index(), progress.lag().as_secs()),
+            (None, 3)
+        );
+        progress.change(|it| it.archived_index = 10);
+        listed(&mut progress, 10, began, 5);
+        progress.change(|it| it.archived_index = 30);
+        assert_eq!(
+            (progress.restorable_index(), progress.lag().as_secs()),
+            (Some(30), 0)
+        );
+
+        // The piece after index 10 was deleted.
+        advance(Duration::from_secs(57)).await;
+        listed(&mut progress, 10, began, 5);
+        assert!(progress.needs_snapshot());
+        assert_eq!(
+            (progress.restorable_index(), progress.lag().as_secs()),
+            (None, 60)
+        );
+        listed(&mut progress, 31, Instant::now(), 31);
+        assert_eq!(
+            (progress.restorable_index(), progress.lag().as_secs()),
+            (Some(31), 0)
+        );
+    }
+}

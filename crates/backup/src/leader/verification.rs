@@ -1,0 +1,70 @@
+//! Schedules test restores, and records their outcomes. The server chooses the replica that runs one.
+
+use std::time::Duration;
+
+use quorate_leadership::CoordError;
+use quorate_meta::pb::{BackupVerification, update_backup::Update};
+use quorate_raft_store::MemberId;
+
+use crate::retention::ms;
+use crate::subsystem::Backup;
+
+/// The longest wait for a cluster's first test, and for the next one after a failure.
+const SOON: Duration = Duration::from_secs(600);
+/// The longest recorded problem.
+const PROBLEM_CHARS_MAX: usize = 1000;
+
+impl Backup {
+    /// If a test restore is due: the log index that it must reach.
+    pub fn verification_due(&self) -> Option<u64> {
+        let (scope, settings) = (self.active_scope()?, self.settings());
+        self.recorded().filter(|_| settings.snapshot.verify)?;
+        let interval = settings.snapshot.verify_interval;
+        let row = self.node.state().backup().clone();
+        // A time in the future comes from a wrong clock.
+        let age_ms = |last: BackupVerification| self.node.clocks_ms().abs_diff(last.at_ms);
+        let is_due = match (row.failed, row.verified) {
+            (Some(failed), _) => age_ms(failed) >= ms(interval.min(SOON)),
+            (None, Some(verified)) => age_ms(verified) >= ms(interval),
+            (None, None) => scope.began.elapsed() >= interval.min(SOON),
+        };
+        let progress = scope.progress.borrow();
+        let has_snapshot = progress
+            .snapshot
+            .is_some_and(|it| it.index >= row.snapshot_from_index);
+        progress
+            .restorable_index()
+            .filter(|_| is_due && has_snapshot && progress.problem().is_none())
+    }
+
+    /// Records the log index that a replica's test restore reached, or why it failed.
+    ///
+    /// # Errors
+    /// This replica no longer leads.
+    pub async fn record_verification(
+        &self,
+        replica: MemberId,
+        outcome: Result<u64, String>,
+    ) -> Result<(), CoordError> {
+        let scope = self.active_scope().ok_or_else(|| self.node.not_leading())?;
+        scope.update(|it| it.declined = None);
+        let (index, problem) = match outcome {
+            Ok(index) => (index, String::new()),
+            Err(problem) => (0, problem.chars().take(PROBLEM_CHARS_MAX).collect()),
+        };
+        let verification = BackupVerification {
+            at_ms: self.node.clocks_ms(),
+            node_id: replica.0,
+            index,
+            problem,
+        };
+        scope.propose(Update::Verification(verification)).await
+    }
+
+    /// Notes why no replica could run the test restore.
+    pub fn note_verification_declined(&self, why: String) {
+        if let Some(scope) = self.active_scope() {
+            scope.update(|it| it.declined = Some(why));
+        }
+    }
+}

@@ -1,0 +1,186 @@
+//! Restores a member from a backup target: loads the newest valid snapshot, then replays the archived log.
+//!
+//! Invariant: the result is the requested state or an error. An earlier state is never substituted.
+
+use futures::{StreamExt, stream};
+use quorate_raft_store::{LogPiece, Restore};
+use quorate_replica::MetaMachine;
+use quorate_rpc::with_causes;
+
+use super::point::ends_at;
+use super::{BackupRestoreError, Destination, RestorePlan, RestorePoint, RestoredState, Restoring};
+use crate::catalog::{Choice, Position, Unrestorable};
+use crate::error::BackupError;
+use crate::target::{PieceName, SnapshotName};
+
+/// Pieces that are fetched ahead. Most are small, so latency decides how fast they come.
+const PIECES_AHEAD: usize = 16;
+/// The same for a test restore, whose memory matters more than its speed.
+const SCRATCH_PIECES_AHEAD: usize = 2;
+
+/// What a restore is doing.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RestoreStep {
+    /// It reads a snapshot, counted in bytes.
+    Snapshot,
+    /// It replays the log, counted in entries.
+    Replay,
+    /// A verification reads the restored records, whose total is unknown.
+    Read,
+}
+
+/// How a state was restored.
+#[derive(Clone, Debug)]
+pub struct Replayed {
+    /// The snapshot at which the replay began.
+    pub snapshot: SnapshotName,
+    /// Why newer snapshots were not used.
+    pub skipped: Vec<String>,
+    /// The last state whose hash was compared with the cluster's.
+    pub compared: Position,
+    /// What the state contains.
+    pub state: RestoredState,
+}
+
+impl RestorePoint {
+    /// Restores a member. `each` gets the step, how much of it is done, and its total.
+    ///
+    /// # Errors
+    /// No snapshot is sound, a piece is not, or the destination cannot be used. The destination is then left as it was.
+    pub async fn restore(
+        &self,
+        plan: &RestorePlan,
+        destination: Destination<'_>,
+        mut each: impl FnMut(RestoreStep, u64, u64),
+    ) -> Result<Replayed, BackupRestoreError> {
+        let ahead = match destination {
+            Destination::Scratch(_) => SCRATCH_PIECES_AHEAD,
+            _ => PIECES_AHEAD,
+        };
+        let mut skipped = Vec::new();
+        let snapshots = self.window.snapshots.iter().rev();
+        for snapshot in snapshots.filter(|it| it.index <= self.source.position.index) {
+            let mut restoring = Restoring::begin(plan, destination)?;
+            match self.load(snapshot, &mut restoring.member, &mut each).await {
+                Ok(()) => {}
+                Err(error) if error.is_bad_snapshot() => {
+                    skipped.push(with_causes(&error));
+                    continue;
+                }
+                Err(error) => return Err(error.into()),
+            }
+            let compared = self
+                .replay(snapshot.into(), ahead, &mut restoring.member, &mut each)
+                .await?;
+            return Ok(Replayed {
+                snapshot: snapshot.clone(),
+                skipped,
+                compared,
+                state: restoring.finish(plan).await?,
+            });
+        }
+        let before = self
+            .before
+            .map(|it| Choice::latest(&self.source.cluster_id, it));
+        Err(Unrestorable {
+            problem: skipped.join("; "),
+            choices: before.into_iter().collect(),
+        }
+        .into())
+    }
+
+    async fn load(
+        &self,
+        snapshot: &SnapshotName,
+        member: &mut Restore<MetaMachine>,
+        each: &mut impl FnMut(RestoreStep, u64, u64),
+    ) -> Result<(), BackupError> {
+        let file = self.target.snapshot(snapshot);
+        file.read_all(
+            |done, total| each(RestoreStep::Snapshot, done, total),
+            |frame| member.push(frame),
+        )
+        .await?;
+        let is_named_right = member.manifest().is_none_or(|it| {
+            it.cluster_id == snapshot.cluster_id && it.applied.index() == Some(snapshot.index)
+        });
+        if !is_named_right {
+            let problem = "it is a copy of another snapshot";
+            return Err(file.rows(std::io::Error::new(
+                std::io::ErrorKind::InvalidData,
+                problem,
+            )));
+        }
+        member.load().await.map_err(|source| file.rows(source))
+    }
+
+    /// Returns the last state whose digest was compared.
+    async fn replay(
+        &self,
+        from: Position,
+        ahead: usize,
+        member: &mut Restore<MetaMachine>,
+        each: &mut impl FnMut(RestoreStep, u64, u64),
+    ) -> Result<Position, BackupRestoreError> {
+        let cluster_id = &self.source.cluster_id;
+        let archive = self.target.archive(cluster_id);
+        let wanted = from.index + 1..=self.source.position.index;
+        let needed = self.window.pieces.iter().copied();
+        let needed: Vec<PieceName> = needed
+            .filter(|it| it.first.max(*wanted.start()) <= it.last.min(*wanted.end()))
+            .collect();
+        let fetching = stream::iter(needed).map(|name| {
+            let archive = archive.clone();
+            // Its own task continues while an earlier piece is applied.
+            let read = tokio::spawn(async move { archive.read(&name).await });
+            async move { (name, read.await) }
+        });
+        let mut pieces = fetching.buffered(ahead);
+        // The last state that was reached, and the last one whose digest was compared.
+        let (mut reached, mut verified) = (from, from);
+        while let Some((name, read)) = pieces.next().await {
+            let bad = |problem: String| BackupError::Piece {
+                place: archive.place(&name),
+                problem,
+            };
+            let read = read.unwrap_or_else(|error| Err(bad(error.to_string())));
+            let LogPiece {
+                header,
+                mut entries,
+                ..
+            } = read.map_err(|error| ends_at(error, cluster_id, reached))?;
+            entries.retain(|entry| wanted.contains(&entry.log_id.index));
+            let applied = member
+                .replay(entries)
+                .await
+                .map_err(|error| match error.kind() {
+                    std::io::ErrorKind::InvalidData => ends_at(
+                        bad(format!("it cannot be replayed: {error}")),
+                        cluster_id,
+                        reached,
+                    ),
+                    _ => BackupRestoreError::Directory(error.into()),
+                })?;
+            reached = Position::from(&name);
+            if let Some(digest) = header.digest.filter(|_| applied.index() == Some(name.last)) {
+                if digest != applied.digest {
+                    return Err(ends_at(
+                        bad(
+                            "after replaying it, the state hash differs from the one that the cluster recorded"
+                                .into(),
+                        ),
+                        cluster_id,
+                        verified,
+                    ));
+                }
+                verified = reached;
+            }
+            each(
+                RestoreStep::Replay,
+                name.last.min(*wanted.end()) - from.index,
+                wanted.end() - from.index,
+            );
+        }
+        Ok(verified)
+    }
+}

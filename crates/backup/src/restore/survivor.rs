@@ -1,0 +1,229 @@
+//! Restores from the data directory of a stopped replica, or from the archive if that is newer.
+//!
+//! The whole log counts, including entries that the replica does not know to be committed: a follower learns of a
+//! commit only after the client has its response.
+
+use std::io;
+use std::sync::Arc;
+
+use futures::TryStreamExt;
+use quorate_raft_store::{
+    DataDir, DataDirIdentity, Entry, LogId, LogStore, Member, MemberId, Options, RestoreError,
+    SnapshotOrigin, StateStore,
+};
+use quorate_replica::MetaMachine;
+
+use super::{
+    BackupRestoreError, Destination, RestorePlan, RestorePoint, RestoreSource, RestoredState,
+    Restoring,
+};
+use crate::catalog::{Catalog, Position, Unrestorable, Until};
+use crate::chain::entry_ms;
+use crate::target::Target;
+
+/// Bytes of entries that are replayed at a time.
+const REPLAY_BYTES: usize = 4 << 20;
+/// The last entries that are searched for a time. Only those that begin a term or change the members have none.
+const UNTIMED_MAX: u64 = 64;
+
+/// A stopped replica's log and state.
+pub struct Survivor {
+    identity: DataDirIdentity,
+    log: LogStore,
+    state: StateStore<MetaMachine>,
+}
+
+/// The newer of a replica's directory and its cluster's archive.
+#[derive(Clone, Debug)]
+pub struct Newest {
+    /// The state to restore.
+    pub source: RestoreSource,
+    /// The end of the replica's log.
+    pub directory: Position,
+    /// The latest restorable state of the archive, if there is one.
+    pub archive: Option<Position>,
+    /// The last index of pieces that neither can restore, because files before them are missing.
+    pub unreachable_index: Option<u64>,
+    /// Set if the archive is newer.
+    point: Option<RestorePoint>,
+}
+
+impl Newest {
+    /// Whether the state comes from the archive.
+    pub fn is_archive(&self) -> bool {
+        self.point.is_some()
+    }
+}
+
+impl Survivor {
+    /// Opens a directory as its replica would.
+    ///
+    /// # Errors
+    /// It belongs to no cluster, or its log or state is corrupt.
+    pub fn open(directory: &DataDir) -> Result<Self, RestoreError> {
+        let machine = Arc::new(MetaMachine::new());
+        machine.checks().disable();
+        let (log, state) = quorate_raft_store::open(directory, machine, &Options::default())?;
+        let identity = directory
+            .identity()
+            .ok_or_else(|| io::Error::other("it has no identity"))?;
+        Ok(Self {
+            identity,
+            log,
+            state,
+        })
+    }
+
+    /// The members of its cluster.
+    pub fn members(&self) -> Vec<(MemberId, Member)> {
+        let applied = self.state.applied().membership;
+        let members = applied.membership().nodes();
+        members.map(|(id, member)| (*id, member.clone())).collect()
+    }
+
+    /// The URL of its cluster's backup target, if the state records one.
+    pub fn backup_url(&self) -> Option<String> {
+        let state = self.state.machine().read();
+        Some(
+            state
+                .backup_destination(&self.identity.cluster_id)?
+                .url
+                .clone(),
+        )
+    }
+
+    fn applied_index(&self) -> u64 {
+        self.state.applied().index().unwrap_or(0)
+    }
+
+    fn last_index(&self) -> u64 {
+        let logged = self.log.stats().last.map_or(0, |id| id.index);
+        logged.max(self.applied_index())
+    }
+
+    fn entry(&self, index: u64) -> io::Result<Option<Entry>> {
+        let entries = self.log.monitor().entries(index, index + 1, 1)?;
+        Ok(entries.and_then(|mut entries| entries.pop()))
+    }
+
+    fn end(&self) -> io::Result<Position> {
+        let index = self.last_index();
+        for earlier in (index.saturating_sub(UNTIMED_MAX)..=index).rev() {
+            if let Some(ms) = self.entry(earlier)?.and_then(|entry| entry_ms(&entry, 0)) {
+                return Ok(Position { index, ms });
+            }
+        }
+        let ms = self.state.machine().read().now().ms();
+        Ok(Position { index, ms })
+    }
+
+    /// Compares the directory with the archive at `target`. Without a target, the directory is the newest.
+    ///
+    /// # Errors
+    /// The target is not the cluster's or cannot be read, or another cluster has already replaced this one.
+    pub async fn newest(&self, target: Option<&Target>) -> Result<Newest, BackupRestoreError> {
+        let (cluster_id, directory) = (
+            &self.identity.cluster_id,
+            self.end().map_err(RestoreError::from)?,
+        );
+        let mut newest = Newest {
+            source: RestoreSource::logged(cluster_id, directory),
+            directory,
+            archive: None,
+            unreachable_index: None,
+            point: None,
+        };
+        let Some(target) = target else {
+            return Ok(newest);
+        };
+        let catalog = Catalog::read(target).await?;
+        self.check_target(target, &catalog)?;
+        let own = catalog.cluster(cluster_id);
+        newest.archive = own.and_then(|own| own.last_restorable());
+        if let Some(archived) = newest.archive.filter(|it| it.index > self.applied_index()) {
+            let until = Some(Until::Index(archived.index));
+            let point = RestorePoint::find(target, &catalog, Some(cluster_id), until).await?;
+            // A longer log is still older if it ends with entries of a deposed leader.
+            let logged: Option<LogId> = self
+                .entry(archived.index)
+                .map_err(RestoreError::from)?
+                .map(|it| it.log_id);
+            if logged.is_none() || logged != point.last_log_id().await? {
+                (newest.source, newest.point) = (point.source.clone(), Some(point));
+            }
+        }
+        let last_index = own.map(|own| own.last_index());
+        newest.unreachable_index = last_index.filter(|index| *index > newest.source.position.index);
+        Ok(newest)
+    }
+
+    fn check_target(&self, target: &Target, catalog: &Catalog) -> Result<(), Unrestorable> {
+        let (cluster_id, place) = (&self.identity.cluster_id, target.display_name());
+        let own = catalog.cluster(cluster_id);
+        let recorded = self
+            .state
+            .machine()
+            .read()
+            .backup_destination(cluster_id)
+            .cloned();
+        let problem = if let Some(successor) = own.and_then(|own| catalog.successors(own).next()) {
+            format!(
+                "according to {place}, cluster {} has already replaced cluster {cluster_id}",
+                successor.id
+            )
+        } else if let Some(recorded) = recorded
+            && !own.is_some_and(|own| own.has_record(recorded.target_id))
+        {
+            format!(
+                "{place} is not the backup target of cluster {cluster_id}, which was last at {}",
+                recorded.url
+            )
+        } else {
+            return Ok(());
+        };
+        let choices = Vec::new();
+        Err(Unrestorable { problem, choices })
+    }
+
+    /// Restores a member from the newest state.
+    ///
+    /// # Errors
+    /// That state cannot be read, or the destination cannot be used. The destination is then left as it was.
+    pub async fn restore(
+        &self,
+        newest: &Newest,
+        plan: &RestorePlan,
+        destination: Destination<'_>,
+    ) -> Result<RestoredState, BackupRestoreError> {
+        if let Some(point) = &newest.point {
+            return Ok(point.restore(plan, destination, |_, _, _| {}).await?.state);
+        }
+        let mut restoring = Restoring::begin(plan, destination)?;
+        self.copy(&mut restoring)
+            .await
+            .map_err(RestoreError::from)?;
+        Ok(restoring.finish(plan).await?)
+    }
+
+    async fn copy(&self, restoring: &mut Restoring) -> io::Result<()> {
+        let origin = SnapshotOrigin {
+            cluster_id: self.identity.cluster_id.clone(),
+            created_ms: 0,
+            release: env!("CARGO_PKG_VERSION").into(),
+        };
+        let mut export = self.state.export(origin).await?;
+        while let Some(frame) = export.frames.try_next().await? {
+            restoring.member.push(&frame)?;
+        }
+        let mut next = export.applied.index().map_or(0, |index| index + 1);
+        let end = self.last_index() + 1;
+        while next < end {
+            let entries = self.log.monitor().entries(next, end, REPLAY_BYTES)?;
+            let entries =
+                entries.ok_or_else(|| io::Error::other(format!("log entry {next} is missing")))?;
+            next += entries.len() as u64;
+            restoring.member.replay(entries).await?;
+        }
+        Ok(())
+    }
+}

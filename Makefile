@@ -224,7 +224,7 @@ descriptors: programs ## write the protocol's descriptor set to OUT=file
 bench-api: lab ## measure throughput and latency against three replicas
 	@$(LAB) bench api
 
-bench-backup: lab ## measure what continuous backup costs, its replay, and check --objects
+bench-backup: lab ## measure what continuous backup, its encryption and its verification cost, its replay, and check --objects
 	@$(LAB) bench backup
 
 bench-capacity: lab ## measure daily work with 10,000 channels and 1,000 data nodes: OPTIONS="--channels 1000 --nodes 100"

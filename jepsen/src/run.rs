@@ -1,7 +1,9 @@
 //! Uses and breaks a cluster on its own hosts for some minutes, then judges it.
 
 mod choice;
+mod keys;
 mod lost_disks;
+mod lost_quorum;
 mod page;
 mod picture;
 mod round;
@@ -84,15 +86,17 @@ enum Nemesis {
     /// One that the cluster survives.
     Round(Kind),
     LostDisks,
+    LostQuorum,
 }
 
 fn nemesis(name: &str) -> Result<Nemesis, String> {
     match name {
         lost_disks::NAME => Ok(Nemesis::LostDisks),
+        lost_quorum::NAME => Ok(Nemesis::LostQuorum),
         _ => name
             .parse()
             .map(Nemesis::Round)
-            .map_err(|known| format!("{known}, {}", lost_disks::NAME)),
+            .map_err(|known| format!("{known}, {}, {}", lost_disks::NAME, lost_quorum::NAME)),
     }
 }
 
@@ -154,25 +158,36 @@ async fn all(
     folder: &Path,
     logs: &Path,
 ) -> Result<bool> {
-    if args.nemeses.is_empty() || args.nemeses.contains(&Nemesis::LostDisks) {
-        match lost_disks::run(programs, &args.sample, seed, folder, logs).await {
+    let is_wanted = |nemesis| args.nemeses.is_empty() || args.nemeses.contains(&nemesis);
+    let report = |name: &str, outcome: Result<String>| {
+        match &outcome {
             Ok(shown) => println!("{shown}"),
-            Err(error) => {
-                println!("FAILED: {}: {error:#}; seed {seed}", lost_disks::NAME);
-                return Ok(false);
-            }
+            Err(error) => println!("FAILED: {name}: {error:#}; seed {seed}"),
         }
-        if args.nemeses == [Nemesis::LostDisks] {
-            println!("PASSED; seed {seed}");
-            return Ok(true);
+        outcome.is_ok()
+    };
+    if is_wanted(Nemesis::LostDisks) {
+        let outcome = lost_disks::run(programs, &args.sample, seed, folder, logs).await;
+        if !report(lost_disks::NAME, outcome) {
+            return Ok(false);
+        }
+    }
+    if is_wanted(Nemesis::LostQuorum) {
+        let outcome = lost_quorum::run(programs, seed, folder, logs).await;
+        if !report(lost_quorum::NAME, outcome) {
+            return Ok(false);
         }
     }
     let mut rng = StdRng::seed_from_u64(seed);
     let named = args.nemeses.iter().filter_map(|nemesis| match nemesis {
         Nemesis::Round(kind) => Some(*kind),
-        Nemesis::LostDisks => None,
+        Nemesis::LostDisks | Nemesis::LostQuorum => None,
     });
     let mut kinds: Vec<Kind> = named.collect();
+    if kinds.is_empty() && !args.nemeses.is_empty() {
+        println!("PASSED; seed {seed}");
+        return Ok(true);
+    }
     if kinds.is_empty() {
         kinds = Kind::ALL.to_vec();
         // An earlier release need not meet the requirements, and its data nodes are never upgraded.

@@ -12,8 +12,6 @@ mod windows;
 
 use std::collections::BTreeMap;
 
-use quorate_planted::planted;
-
 use crate::error::BackupError;
 use crate::target::{ListedSnapshot, Target, TopLevel};
 pub use cluster::ClusterBackup;
@@ -160,7 +158,8 @@ impl Catalog {
         let place = &self.place;
         let problem = match self.heads().collect::<Vec<_>>()[..] {
             [head] => return Ok(head),
-            [head, ..] if planted("restore-guesses-cluster") => return Ok(head),
+            #[cfg(test)]
+            [head, ..] if tests::Bug::GuessesCluster.is_planted() => return Ok(head),
             [] if self.clusters.is_empty() => format!(
                 "{place} has no scheduled snapshot; to restore a manually saved snapshot, specify its file"
             ),

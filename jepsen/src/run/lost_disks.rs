@@ -1,43 +1,30 @@
 //! The loss of every replica's disk under load, and a restore from the backup on an S3 server. It has a cluster of its own,
 //! because a restore may lose the last seconds, which no other fault may.
 
-use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 use std::path::Path;
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
-use quorate_rpc::ChannelOptions;
-use quorate_rpc::channel::connect;
-use quorate_rpc::proto::etcd::kv_client::KvClient;
-use quorate_rpc::proto::etcd::{PutRequest, RangeRequest};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use serde_json::Value;
-use tokio::task::JoinSet;
 
+use super::keys::{self, Read, Writers};
 use crate::cluster::{Cluster, Disk, Setup, own_address};
 use crate::lab::{Programs, planted_bug};
 use crate::process::{self, Process};
 use crate::rows::{self, Rows};
 use crate::store::ObjectStore;
-use crate::wait::{PATIENCE, until, until_within};
+use crate::wait::{PATIENCE, until_within};
 
 /// Its name on the command line and in reports.
 pub const NAME: &str = "lost-disks";
 /// Writes that were acknowledged this long before the loss must be restored.
-const PROMISE: Duration = Duration::from_secs(5);
+pub(super) const PROMISE: Duration = Duration::from_secs(5);
 /// Fewest such writes, and fewest killed leaders, with which the fault proves something.
 const WRITES_MIN: usize = 100;
 const KILLS_MIN: u32 = 3;
-const WRITE_TIMEOUT: Duration = Duration::from_secs(1);
-const WRITE_PAUSE: Duration = Duration::from_millis(10);
-const PREFIX: &str = "backup/";
-const PREFIX_END: &str = "backup0";
-
-/// The keys that were acknowledged, and when.
-type Acknowledged = Arc<Mutex<Vec<(Instant, String)>>>;
 
 struct Stage<'a> {
     programs: &'a Programs,
@@ -115,11 +102,7 @@ pub async fn run(
         .cli(&["flush", "--collection", "sample", "--wait"])
         .await?;
     let soak = Rows::start(programs, &stage.cluster.addresses(), &store, seed, &logs)?;
-    let acknowledged = Acknowledged::default();
-    let mut writers = JoinSet::new();
-    for address in stage.cluster.etcd_addresses() {
-        writers.spawn(write(address, acknowledged.clone()));
-    }
+    let writers = Writers::start(&stage.cluster, 0);
 
     let kills = stage.kill_leaders(&mut StdRng::seed_from_u64(seed)).await?;
     if let Some(wrong) = soak.wrong() {
@@ -128,17 +111,10 @@ pub async fn run(
     let lost_at = Instant::now();
     stage.cluster.kill_all().await?;
     drop((soak, node));
-    writers.shutdown().await;
+    let acknowledged = writers.stop().await;
     stage.restore().await?;
 
-    let acknowledged = acknowledged
-        .lock()
-        .unwrap_or_else(PoisonError::into_inner)
-        .clone();
-    let found = until("the keys are read", async || {
-        Ok(keys(&stage.cluster).await.ok())
-    })
-    .await?;
+    let found = keys::read(&stage.cluster, 0, Read::Linearizable).await?;
     let lost = acknowledged.iter().filter(|(_, key)| !found.contains(key));
     let oldest = lost
         .map(|(at, _)| lost_at.saturating_duration_since(*at))
@@ -237,47 +213,4 @@ impl Stage<'_> {
         }
         self.cluster.wait_for_leader().await.map(drop)
     }
-}
-
-/// Writes new keys at one replica.
-async fn write(address: String, acknowledged: Acknowledged) {
-    let mut client = None;
-    for number in 0_u64.. {
-        let key = format!("{PREFIX}{address}/{number}");
-        let put = async {
-            let mut own = match client.take() {
-                Some(own) => own,
-                None => KvClient::new(connect(&address, &ChannelOptions::default()).await?),
-            };
-            own.put(PutRequest {
-                key: key.clone().into(),
-                ..Default::default()
-            })
-            .await?;
-            anyhow::Ok(own)
-        };
-        if let Ok(Ok(own)) = tokio::time::timeout(WRITE_TIMEOUT, put).await {
-            client = Some(own);
-            acknowledged
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner)
-                .push((Instant::now(), key));
-        }
-        tokio::time::sleep(WRITE_PAUSE).await;
-    }
-}
-
-async fn keys(cluster: &Cluster) -> Result<BTreeSet<String>> {
-    let channel = connect(cluster.member(0).etcd_address(), &ChannelOptions::default()).await?;
-    let mut client = KvClient::new(channel).max_decoding_message_size(usize::MAX);
-    let all = RangeRequest {
-        key: PREFIX.into(),
-        range_end: PREFIX_END.into(),
-        ..Default::default()
-    };
-    let found = client.range(all).await?.into_inner().kvs;
-    Ok(found
-        .iter()
-        .map(|kv| String::from_utf8_lossy(&kv.key).into_owned())
-        .collect())
 }

@@ -160,3 +160,51 @@ async fn the_printed_settings_start_the_same_replica() {
     members.put(0, "key").await;
     members.cli(0, &["status"]).await;
 }
+
+#[tokio::test]
+async fn force_new_cluster_acts_once() {
+    let members = Members::new(3);
+    let mut processes: Vec<_> = (0..3).map(|member| members.start(member, "")).collect();
+    members.put(0, "before").await;
+    assert!(members.has(0, "before").await);
+    for process in &mut processes {
+        process.kill().await.unwrap();
+    }
+    let mut ids = Vec::new();
+    for key in ["first", "second"] {
+        let mut survivor = members.start(0, "--force-new-cluster");
+        members.put(0, key).await;
+        assert!(members.has(0, "before").await && members.has(0, "first").await);
+        let status = members.cli(0, &["status"]).await;
+        assert_eq!(status["replicas"].as_array().unwrap().len(), 1);
+        ids.push(status["cluster_id"].as_str().unwrap().to_owned());
+        survivor.kill().await.unwrap();
+    }
+    assert_eq!(ids[0], ids[1]);
+}
+
+#[tokio::test]
+async fn compaction_by_revision_keeps_that_many_revisions() {
+    let members = Members::new(1);
+    let flags = "--auto-compaction-mode revision --auto-compaction-retention 10";
+    let _process = members.start(0, flags);
+    for _ in 0..50 {
+        members.put(0, "k").await;
+    }
+    let client = KvClient::new(members.channel(0));
+    let read = async |revision| {
+        let range = api::RangeRequest {
+            key: "k".into(),
+            revision,
+            ..Default::default()
+        };
+        client.clone().range(range).await
+    };
+    let latest = read(0).await.unwrap().into_inner().header.unwrap().revision;
+    let error = until("history is compacted", async || {
+        read(latest - 11).await.err()
+    })
+    .await;
+    assert!(error.message().contains("compacted"), "{error}");
+    read(latest - 10).await.unwrap();
+}

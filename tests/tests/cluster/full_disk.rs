@@ -235,3 +235,52 @@ async fn full_disks_refuse_writes_and_serve_reads() {
     assert!(cluster.get("during").await.is_none());
     end(cluster, disks).await;
 }
+
+#[tokio::test]
+async fn deleting_keys_and_compacting_ends_a_full_disk() {
+    use quorate_rpc::proto::etcd::kv_client::KvClient;
+    use quorate_rpc::proto::etcd::{CompactionRequest, DeleteRangeRequest, PutRequest};
+
+    let Some((cluster, disks)) = start(options()).await else {
+        return;
+    };
+    let address = format!("http://{}", cluster.etcd_endpoints()[0]);
+    let channel = tonic::transport::Endpoint::from_shared(address).unwrap();
+    let client = KvClient::new(channel.connect_lazy());
+    let put = async |number: u32| {
+        let mut value = vec![0; 500_000];
+        rand::fill(&mut value[..]);
+        let request = PutRequest {
+            key: format!("big/{number}").into(),
+            value: value.into(),
+            ..Default::default()
+        };
+        client.clone().put(request).await
+    };
+    let mut written = 0;
+    until("the disks are full", async || {
+        written += 1;
+        let error = put(written).await.err()?;
+        error.message().contains("space exceeded").then_some(())
+    })
+    .await;
+    let all = DeleteRangeRequest {
+        key: "big/".into(),
+        range_end: "big0".into(),
+        prev_kv: false,
+    };
+    let deleted = until("the keys are deleted", async || {
+        client.clone().delete_range(all.clone()).await.ok()
+    });
+    let compaction = CompactionRequest {
+        revision: deleted.await.into_inner().header.unwrap().revision,
+        physical: true,
+    };
+    // The leader may have compacted the history already.
+    let _ = client.clone().compact(compaction).await;
+    for replica in 0..3 {
+        alarm(&cluster, replica, "disk-low", false).await;
+    }
+    until("writes work", async || put(0).await.ok()).await;
+    end(cluster, disks).await;
+}

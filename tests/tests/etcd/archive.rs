@@ -1,148 +1,14 @@
 //! Continuous backup: the archive of the log, and clusters that are restored from it.
 
-use std::path::{Path, PathBuf};
-use std::process::Output;
+use std::path::Path;
 use std::time::{Duration, SystemTime};
 
 use quorate_etcd::api;
 use quorate_rpc::proto::etcd::kv_client::KvClient;
-use quorate_tests::cluster::{Cluster, Options, run, until};
-use serde_json::Value;
-use tempfile::TempDir;
+use quorate_tests::cluster::{Cluster, Options, Signal, until};
 
 use super::client::{all_at, connection, keys, put};
-
-/// A backup target.
-struct Target(TempDir);
-
-impl Target {
-    fn new() -> Self {
-        let target = Self(tempfile::tempdir().unwrap());
-        std::fs::create_dir(target.path()).unwrap();
-        target
-    }
-
-    fn path(&self) -> PathBuf {
-        self.0.path().join("target")
-    }
-
-    fn url(&self) -> String {
-        self.path().display().to_string()
-    }
-
-    fn options(&self, replicas: usize) -> Options {
-        Options::new(replicas, 0).set("quorate.snapshot.target", self.url())
-    }
-
-    /// The files with an extension, in the order of their names.
-    fn files(&self, extension: &str) -> Vec<PathBuf> {
-        let (mut found, mut left) = (Vec::new(), vec![self.path()]);
-        while let Some(path) = left.pop() {
-            match std::fs::read_dir(&path) {
-                Ok(entries) => left.extend(entries.map(|entry| entry.unwrap().path())),
-                Err(_) if path.extension().is_some_and(|it| it == extension) => found.push(path),
-                Err(_) => {}
-            }
-        }
-        found.sort();
-        found
-    }
-
-    /// Makes every request fail until the returned function is called.
-    fn block(&self) -> impl FnOnce() {
-        let (path, aside) = (self.path(), self.0.path().join("aside"));
-        std::fs::rename(&path, &aside).unwrap();
-        while std::fs::write(&path, "not a directory").is_err() {
-            // An upload has made the directory again.
-            let _ = std::fs::remove_dir_all(&path);
-        }
-        move || {
-            while std::fs::rename(&aside, &path).is_err() {
-                let _ = std::fs::remove_file(&path).or_else(|_| std::fs::remove_dir_all(&path));
-            }
-        }
-    }
-
-    async fn restore(&self, cluster: &Cluster, index: usize, more: &[&str]) -> Output {
-        let members = (0..cluster.endpoints().len()).map(|at| (at, cluster.ports(at)));
-        let members: Vec<String> = members
-            .map(|(at, it)| format!("r{at}={}={}", it.peer, it.client))
-            .collect();
-        let (url, name, members) = (self.url(), format!("r{index}"), members.join(","));
-        let folder = cluster.replica_folder(index).display().to_string();
-        let args = [
-            "snapshot",
-            "restore",
-            &url,
-            "--data-dir",
-            &folder,
-            "--name",
-            &name,
-            "--initial-cluster",
-            &members,
-            "-o",
-            "json",
-        ];
-        run(&[&args, more].concat(), &[]).await
-    }
-
-    async fn restored(&self, options: Options, more: &[&str]) -> Cluster {
-        let mut cluster = Cluster::prepare(options);
-        let replicas = 0..cluster.endpoints().len();
-        for index in replicas.clone() {
-            let output = self.restore(&cluster, index, more).await;
-            assert!(output.status.success(), "{output:?}");
-        }
-        replicas.for_each(|index| cluster.start_replica(index));
-        cluster.serves().await;
-        cluster
-    }
-
-    /// The error of a restore that must fail, and leave nothing behind.
-    async fn error(&self, more: &[&str]) -> String {
-        let cluster = Cluster::prepare(Options::new(1, 0));
-        let output = self.restore(&cluster, 0, more).await;
-        assert_eq!(output.status.code(), Some(1), "{output:?}");
-        let mut left = std::fs::read_dir(cluster.replica_folder(0))
-            .into_iter()
-            .flatten();
-        assert!(left.all(|file| file.unwrap().file_name() == "LOCK"));
-        String::from_utf8(output.stderr).unwrap()
-    }
-}
-
-async fn status(cluster: &Cluster) -> Value {
-    serde_json::from_slice(&cluster.cli(&["status", "-o", "json"]).await.stdout).unwrap()
-}
-
-/// Waits until everything that was written so far can be restored.
-async fn backed_up(cluster: &Cluster) {
-    until("the backup is current", async || {
-        let leader = cluster.status(cluster.leader().await).await?;
-        (leader.backup?.restorable_index >= leader.applied_index).then_some(())
-    })
-    .await;
-}
-
-async fn alarm(cluster: &Cluster, name: &str) -> String {
-    until(name, async || {
-        let alarms = status(cluster).await["attention"].to_string();
-        alarms.contains(name).then_some(alarms)
-    })
-    .await
-}
-
-fn name_of(path: &Path) -> &str {
-    path.file_name().unwrap().to_str().unwrap()
-}
-
-#[track_caller]
-fn says(text: &str, parts: &[&str]) {
-    assert!(
-        parts.iter().all(|part| text.contains(part)),
-        "{parts:?} in {text}"
-    );
-}
+use super::target::{Target, alarm, backed_up, name_of, says, status};
 
 #[tokio::test]
 async fn three_replicas_come_back_after_leader_changes_and_again_after_the_next_loss() {
@@ -225,7 +91,7 @@ async fn a_restore_until_a_time_undoes_a_delete_of_every_key() {
     ] {
         says(
             &target.error(&["--until", outside]).await,
-            &["is outside the backup", "use --until"],
+            &["is outside the backup", "--until"],
         );
     }
     let listed = cluster.cli(&["snapshot", "list", &target.url()]).await;
@@ -258,7 +124,7 @@ async fn a_bad_piece_is_named_with_the_latest_state_that_can_be_restored() {
     let (piece, read) = (&pieces[at], |path: &Path| std::fs::read(path).unwrap());
     let (good, name) = (read(piece), name_of(piece));
     let latest = name_of(&pieces[at - 1])[..20].trim_start_matches('0');
-    let advice = format!("use --until {latest}\n");
+    let advice = format!("--until {latest}\n");
     for (content, problem) in [
         (good[..good.len() - 1].to_vec(), "truncated"),
         (read(&pieces[at - 1]), "copy of another piece"),
@@ -457,4 +323,41 @@ async fn an_archive_in_the_first_format_is_replayed_across_a_change_of_the_featu
     .unwrap();
     let restored = target.restored(Options::new(1, 0), &[]).await;
     assert_eq!(keys(&restored, "k").await, ["k-level-5", "k-level-6"]);
+}
+
+#[tokio::test]
+async fn an_archive_of_the_first_release_with_archives_restores_to_its_end_and_to_a_time() {
+    let target = Target::new();
+    let unpacked = std::process::Command::new("tar")
+        .args(["-xzf", "data/archive-96d6b830.tar.gz", "-C", &target.url()])
+        .status();
+    assert!(unpacked.unwrap().success());
+    let time = std::fs::read_to_string(target.path().join("between")).unwrap();
+    let earlier = ["--until", time.trim(), "--drill"];
+    let earlier = target.restored(Options::new(1, 0), &earlier).await;
+    assert_eq!(keys(&earlier, "k").await, ["k-deleted", "k-early"]);
+
+    // The restored cluster uses the same target, and becomes the default there.
+    let cluster = target.restored(target.options(1), &[]).await;
+    assert_eq!(keys(&cluster, "k").await, ["k-early", "k-late"]);
+    put(&cluster, "k-new", "1").await;
+    backed_up(&cluster).await;
+    let latest = target.restored(Options::new(1, 0), &["--drill"]).await;
+    assert_eq!(keys(&latest, "k").await, ["k-early", "k-late", "k-new"]);
+}
+
+#[tokio::test]
+async fn a_stopping_cluster_archives_its_last_writes() {
+    let target = Target::new();
+    let mut cluster = Cluster::start(target.options(3)).await;
+    backed_up(&cluster).await;
+    put(&cluster, "k-last", "1").await;
+    for replica in cluster.replicas() {
+        replica.signal(Signal::SIGTERM).unwrap();
+    }
+    for index in 0..3 {
+        until("the replica stops", async || cluster.replica(index).ended()).await;
+    }
+    let restored = target.restored(Options::new(1, 0), &[]).await;
+    assert_eq!(keys(&restored, "k").await, ["k-last"]);
 }

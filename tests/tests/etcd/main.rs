@@ -3,14 +3,18 @@
 #![allow(clippy::unwrap_used)]
 
 mod archive;
+mod backup_status;
 mod client;
 mod crowds;
+mod encryption;
 mod gateway;
 mod leases;
 mod many;
 mod migrate;
+mod recovery;
 mod release;
 mod restore;
 mod snapshot;
+mod target;
 mod transactions;
 mod watches;

@@ -166,3 +166,26 @@ async fn a_database_is_copied_with_a_warning_that_it_has_no_hash() {
     );
     assert_eq!(all_at(&new, 0).await.kvs.len(), 43);
 }
+
+#[tokio::test]
+async fn a_snapshot_is_imported_with_a_revision_bump_or_a_warning() {
+    let (plain, bumped) = tokio::join!(cluster(1), cluster(1));
+    let import = ["migrate", "etcd", "--from-file", OF_AN_ETCD];
+    let warning = String::from_utf8(plain.cli(&import).await.stderr).unwrap();
+    assert!(warning.contains("--bump-revision"), "{warning}");
+
+    let import = [&import[..], &["--bump-revision", "1000"]].concat();
+    let output = bumped.cli(&import).await;
+    assert!(output.status.success(), "{output:?}");
+    assert!(!String::from_utf8_lossy(&output.stderr).contains("warning"));
+    assert_eq!(all_at(&bumped, 0).await.kvs, all_at(&plain, 0).await.kvs);
+    assert_eq!(put(&bumped, "next", "1").await, 52 + 1000 + 1);
+    let old = api::RangeRequest {
+        key: "a".into(),
+        revision: 60,
+        ..Default::default()
+    };
+    let mut client = api::kv_client::KvClient::new(connection(&bumped.etcd_endpoints()[0]));
+    let error = client.range(old).await.unwrap_err();
+    assert!(error.message().contains("compacted"), "{error}");
+}

@@ -92,6 +92,8 @@ impl ClusterBackup {
         let id = &self.id;
         let problem = match (self.last_restorable(), self.newest_chain.first()) {
             (Some(last), _) if last.index == self.last_index() => return Ok(last),
+            #[cfg(test)]
+            (Some(last), _) if super::tests::Bug::IgnoresGap.is_planted() => return Ok(last),
             (None, _) | (_, None) => format!("cluster {id} has no snapshot"),
             (_, Some(first)) if first.previous == 0 => format!(
                 "the archive of cluster {id} restarts at log index {} after a gap, and has no snapshot since then",
@@ -128,6 +130,10 @@ impl ClusterBackup {
 
     /// The times that `--until` rejects because a clock was set back, in milliseconds since the Unix epoch.
     pub fn ambiguous_times(&self) -> Vec<Range<u64>> {
+        #[cfg(test)]
+        if super::tests::Bug::IgnoresClockStep.is_planted() {
+            return Vec::new();
+        }
         times::ambiguous(&self.positions())
     }
 

@@ -1,4 +1,6 @@
-//! What continuous backup costs, how fast its log is replayed, and how `check --objects` grows.
+//! What continuous backup and its encryption cost, how fast its log is replayed, and how `check --objects` grows.
+
+pub mod verification;
 
 use std::path::Path;
 use std::time::Duration;
@@ -40,6 +42,8 @@ pub struct Archived {
     pub archived_per_s: f64,
     /// The median of the rounds' ratios.
     pub ratio: f64,
+    /// With an encrypted backup, relative to an unencrypted one: the median of the rounds' ratios.
+    pub encrypted_ratio: f64,
     /// How many times as long the writes took as a restore of them.
     pub replay_speed: f64,
 }
@@ -62,6 +66,8 @@ pub struct Checked {
 pub struct Report {
     /// One for each number of clients.
     pub archived: Vec<Archived>,
+    /// At a tenth of the keys, and at all of them.
+    pub verified: Vec<verification::Verified>,
     /// At one size, and at ten times that.
     pub checked: Vec<Checked>,
 }
@@ -70,7 +76,7 @@ pub struct Report {
 ///
 /// # Errors
 /// A cluster does not start, or rejects something.
-pub fn run(rounds: u8, segments: usize) -> LocalBoxFuture<'static, Result<Report>> {
+pub fn run(rounds: u8, keys: u32, segments: usize) -> LocalBoxFuture<'static, Result<Report>> {
     Box::pin(async move {
         let mut archived = Vec::new();
         for clients in CLIENTS {
@@ -79,6 +85,7 @@ pub fn run(rounds: u8, segments: usize) -> LocalBoxFuture<'static, Result<Report
         }
         Ok(Report {
             archived,
+            verified: verification::measure([keys / 10, keys]).await?,
             checked: check([segments, segments * 10]).await?,
         })
     })
@@ -95,27 +102,39 @@ async fn archive(clients: usize, rounds: u8) -> Result<Archived> {
     let folder = tempfile::tempdir()?;
     let server = S3Process::start(&S3Process::binary(), &folder.path().join("s3"), 1).await?;
     let url = server.config("backup").url;
-    let mut options = three().set("quorate.snapshot.target", &url);
-    options.variables = server
-        .variables()
-        .into_iter()
-        .map(|(name, value)| (name.to_owned(), value))
-        .collect();
+    let key = folder.path().join("key").display().to_string();
+    let plain = Cluster::start(three()).await?;
+    plain
+        .commands()
+        .carry_out(&["snapshot", "keygen", &key])
+        .await?;
+    let backed_up_to = |url: &str| {
+        let variables = server.variables().into_iter();
+        ClusterOptions {
+            variables: variables
+                .map(|(name, value)| (name.to_owned(), value))
+                .collect(),
+            ..three().set("quorate.snapshot.target", url)
+        }
+    };
+    let encrypted = backed_up_to(&server.config("encrypted").url);
     let clusters = [
-        Cluster::start(three()).await?,
-        Cluster::start(options).await?,
+        plain,
+        Cluster::start(backed_up_to(&url)).await?,
+        Cluster::start(encrypted.set("quorate.snapshot.encryptionKeyFile", key)).await?,
     ];
     let targets = clusters.each_ref().map(|it| Target {
         endpoints: it.etcd_endpoints(),
         pids: it.replica_pids(),
     });
-    let (mut rates, mut writing) = ([Vec::new(), Vec::new()], Duration::ZERO);
+    let (mut rates, mut writing) = ([(); 3].map(|()| Vec::new()), Duration::ZERO);
     for target in &targets {
         target.prepare(PATIENCE).await?;
     }
     for round in 0..usize::from(rounds) {
-        for side in [round % 2, 1 - round % 2] {
+        for side in [0, 1, 2].map(|step| (round + step) % 3) {
             wait_until_backed_up(&clusters[1]).await?;
+            wait_until_backed_up(&clusters[2]).await?;
             let started = Instant::now();
             rates[side].push(
                 targets[side]
@@ -149,16 +168,13 @@ async fn archive(clients: usize, rounds: u8) -> Result<Archived> {
             "a=127.0.0.1:1=127.0.0.1:2",
         ])
         .await?;
-    let [plain, archived] = rates;
+    let [plain, archived, encrypted] = rates;
+    let ratio = |of: &[f64], to: &[f64]| median(of.iter().zip(to).map(|(of, to)| of / to));
     Ok(Archived {
         clients,
         replay_speed: writing.div_duration_f64(started.elapsed()),
-        ratio: median(
-            plain
-                .iter()
-                .zip(&archived)
-                .map(|(plain, archived)| archived / plain),
-        ),
+        ratio: ratio(&archived, &plain),
+        encrypted_ratio: ratio(&encrypted, &archived),
         plain_per_s: median(plain.into_iter()),
         archived_per_s: median(archived.into_iter()),
     })

@@ -146,7 +146,6 @@ fn mistakes_and_unsupported_safety_flags_are_errors() {
         ("--name", "requires a value"),
         ("--pre-vote true", "`true` is not a flag"),
         ("grpc-proxy start", "etcd's own binary"),
-        ("--force-new-cluster", "quorate snapshot restore"),
         ("--listen-client-urls 0.0.0.0:2379", "is not a URL"),
         ("--listen-client-urls http://etcd:2379", "use an IP address"),
         (

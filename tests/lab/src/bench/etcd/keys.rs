@@ -151,7 +151,7 @@ fn name(key: u32) -> String {
 }
 
 /// Writes every key once.
-async fn fill(target: &Target, keys: u32) -> Result<()> {
+pub(in crate::bench) async fn fill(target: &Target, keys: u32) -> Result<()> {
     let mut connections = Vec::new();
     for _ in 0..WRITERS.div_ceil(super::load::CLIENTS_PER_CONNECTION) {
         connections.extend(target.connect().await?);

@@ -189,7 +189,9 @@ impl Catalog {
         if spanning.len() <= 1 {
             return Ok(spanning.first().copied().unwrap_or(head));
         }
-        let restorable = spanning.iter().filter(|it| it.window_at(until).is_ok());
+        let restorable = spanning
+            .iter()
+            .filter(|it| !it.is_ambiguous(until) && it.window_at(until).is_ok());
         let choices = restorable.map(|cluster| Choice {
             cluster_id: cluster.id.clone(),
             until,
@@ -198,10 +200,12 @@ impl Catalog {
                 false => format!("{until} of cluster {}, which was replaced", cluster.id),
             },
         });
-        Err(Unrestorable {
-            problem: format!("{until} is in the history of several clusters"),
-            choices: choices.collect(),
-        })
+        let mut error = self.unrestorable(format!("{until} is in the history of several clusters"));
+        let choices: Vec<Choice> = choices.collect();
+        if !choices.is_empty() {
+            error.choices = choices;
+        }
+        Err(error)
     }
 
     /// The time from which on the states of a cluster still have their binlogs and index files: 0 if it has no object

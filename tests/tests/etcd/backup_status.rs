@@ -12,7 +12,7 @@ const TARGET: &str = "quorate.snapshot.target";
 async fn lead(cluster: &Cluster, replica: usize) {
     let id = cluster.status(replica).await.unwrap().node_id.to_string();
     until("the replica leads", async || {
-        cluster.cli(&["leader", "transfer", &id]).await;
+        cluster.cli(&["leader", "transfer", "--to", &id]).await;
         (cluster.leader().await == replica).then_some(())
     })
     .await;
@@ -163,7 +163,14 @@ async fn a_cluster_forms_only_after_the_target_was_listed_and_two_clusters_are_a
 async fn only_a_restore_makes_a_drill_and_status_shows_it() {
     let target = Target::new();
     let cluster = Cluster::start(target.options(1)).await;
-    let pause = ["gc", "pause", "--for", "1h", "--ticket", "restore-drill"];
+    let pause = [
+        "gc",
+        "pause",
+        "--seconds",
+        "60",
+        "--ticket",
+        "restore-drill",
+    ];
     let paused = cluster.cli(&pause).await;
     says(&String::from_utf8_lossy(&paused.stderr), &["is reserved"]);
     backed_up(&cluster).await;

@@ -1,5 +1,7 @@
 //! `quorate recover`: a new cluster from the one replica that is left.
 
+use quorate_rpc::proto::quorate::oracle::AllocIdRequest;
+use quorate_rpc::proto::quorate::oracle::oracle_client::OracleClient;
 use quorate_tests::cluster::{Cluster, Options, until};
 use serde_json::Value;
 
@@ -21,6 +23,13 @@ async fn recover(cluster: &Cluster, replica: usize, more: &[&str]) -> Value {
     .await
 }
 
+/// Allocates an ID with a new client, because a client accepts only one cluster.
+async fn new_id(cluster: &Cluster) -> i64 {
+    let mut client = OracleClient::new(cluster.plain(0).await);
+    let allocated = client.alloc_id(AllocIdRequest { count: 1 }).await;
+    allocated.unwrap().into_inner().first
+}
+
 async fn kill_all(cluster: &mut Cluster) {
     for replica in 0..3 {
         cluster.kill_replica(replica).await;
@@ -31,7 +40,7 @@ async fn kill_all(cluster: &mut Cluster) {
 async fn a_survivor_keeps_its_writes_and_the_lost_members_cannot_rejoin() {
     let mut cluster = Cluster::start(Options::new(3, 0)).await;
     let revision = put(&cluster, "k1", "1").await;
-    let id = cluster.alloc_ids(10).await;
+    let id = new_id(&cluster).await;
     cluster.catches_up(0).await;
     let command = ["recover", "--data-dir", &directory(&cluster, 0)];
     says(&failure(&command).await, &["in use"]);
@@ -54,7 +63,7 @@ async fn a_survivor_keeps_its_writes_and_the_lost_members_cannot_rejoin() {
     cluster.start_replica(0);
     assert_eq!(keys(&cluster, "k").await, ["k1"]);
     assert!(put(&cluster, "k2", "1").await > revision + 1000);
-    assert!(cluster.alloc_ids(1).await > id + 1000);
+    assert!(new_id(&cluster).await > id + 1000);
 
     cluster.start_replica(1);
     until("the old member responds", async || cluster.status(1).await).await;
@@ -75,6 +84,8 @@ async fn a_survivor_keeps_its_writes_and_the_lost_members_cannot_rejoin() {
         assert!(added.status.success(), "{added:?}");
     }
     cluster.is_equal_everywhere().await;
+    let old = recovered["old_cluster_id"].as_str().unwrap();
+    cluster.json(&["gc", "adopt", "--from", old]).await;
     no_alarm(&cluster).await;
 }
 

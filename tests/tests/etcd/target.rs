@@ -31,7 +31,11 @@ impl Target {
 
     /// The files with an extension, in the order of their names.
     pub fn files(&self, extension: &str) -> Vec<PathBuf> {
-        let (mut found, mut left) = (Vec::new(), vec![self.path()]);
+        let directory = match extension {
+            "piece" => self.path().join("log"),
+            _ => self.path(),
+        };
+        let (mut found, mut left) = (Vec::new(), vec![directory]);
         while let Some(path) = left.pop() {
             match std::fs::read_dir(&path) {
                 Ok(entries) => left.extend(entries.map(|entry| entry.unwrap().path())),

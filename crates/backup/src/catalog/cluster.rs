@@ -137,6 +137,10 @@ impl ClusterBackup {
         times::ambiguous(&self.positions())
     }
 
+    pub(crate) fn is_ambiguous(&self, until: Until) -> bool {
+        matches!(until, Until::Time(ms) if self.ambiguous_times().iter().any(|it| it.contains(&ms)))
+    }
+
     /// Whether the cluster's history includes this point, even if it cannot be restored.
     pub(super) fn spans(&self, until: Until) -> bool {
         let mut positions = self.positions();

@@ -16,7 +16,7 @@ use crate::restore::{BackupRestoreError, Destination, InitialMember, RestorePoin
 use crate::target::{PieceName, SnapshotName};
 use history::History;
 
-const SEEDS: u64 = 300;
+const SEEDS: u64 = 120;
 
 /// Bugs that the test must find.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

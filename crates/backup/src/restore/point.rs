@@ -59,10 +59,7 @@ impl RestorePoint {
             cluster,
         };
         if let Some(Until::Time(ms)) = until
-            && cluster
-                .ambiguous_times()
-                .iter()
-                .any(|times| times.contains(&ms))
+            && cluster.is_ambiguous(Until::Time(ms))
         {
             return Err(reader.ambiguous(ms).await?.into());
         }

@@ -6,7 +6,9 @@ use quorate_raft_store::{Entry, PieceHeader};
 
 const PREFIX: &str = "quorate-";
 pub(super) const SNAPSHOT_SUFFIX: &str = ".snapshot";
-const RECORD_SUFFIX: &str = ".cluster";
+const RECORD_PREFIX: &str = "cluster-";
+/// Records have it too, so that a rule that copies or protects `*.snapshot` and `*.piece` covers the whole backup.
+const PIECE_SUFFIX: &str = ".piece";
 
 /// The name of a snapshot that a leader has saved. Names of one cluster sort by time.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -67,7 +69,7 @@ impl fmt::Display for PieceName {
         } = self;
         write!(
             f,
-            "{last:020}-{first:020}-{end_ms:015}-{previous:016x}-{id:016x}.piece"
+            "{last:020}-{first:020}-{end_ms:015}-{previous:016x}-{id:016x}{PIECE_SUFFIX}"
         )
     }
 }
@@ -75,7 +77,7 @@ impl fmt::Display for PieceName {
 impl PieceName {
     /// `None`: it is not the name of a piece.
     pub fn parse(name: &str) -> Option<Self> {
-        let mut parts = name.strip_suffix(".piece")?.split('-');
+        let mut parts = name.strip_suffix(PIECE_SUFFIX)?.split('-');
         let mut number = |radix| u64::from_str_radix(parts.next()?, radix).ok();
         let parsed = Self {
             last: number(10)?,
@@ -110,13 +112,15 @@ pub(crate) struct RecordName {
 impl fmt::Display for RecordName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (cluster, target) = (&self.cluster_id, self.target_id);
-        write!(f, "{PREFIX}{cluster}-{target:020}{RECORD_SUFFIX}")
+        write!(f, "{RECORD_PREFIX}{cluster}-{target:020}{PIECE_SUFFIX}")
     }
 }
 
 impl RecordName {
     pub fn parse(name: &str) -> Option<Self> {
-        let rest = name.strip_prefix(PREFIX)?.strip_suffix(RECORD_SUFFIX)?;
+        let rest = name
+            .strip_prefix(RECORD_PREFIX)?
+            .strip_suffix(PIECE_SUFFIX)?;
         let (cluster_id, target_id) = rest.rsplit_once('-')?;
         let parsed = Self {
             cluster_id: cluster_id.to_owned(),

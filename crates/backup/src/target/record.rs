@@ -1,4 +1,4 @@
-//! A cluster's record at a target: `quorate-CLUSTER-NUMBER.cluster`. Its name marks the target as the cluster's, and its
+//! A cluster's record at a target: `cluster-CLUSTER-NUMBER.piece`. Its name marks the target as the cluster's, and its
 //! content says which other clusters this one replaces.
 
 use std::collections::BTreeMap;

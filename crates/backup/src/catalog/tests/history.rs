@@ -245,7 +245,7 @@ impl History {
         let content = self.store.get(source).await.unwrap().bytes().await;
         let mut content = content.unwrap();
         // Records are not authenticated, so another cluster's would be believed.
-        if source == file || file.extension() == Some("cluster") {
+        if source == file || RecordName::parse(file.as_ref()).is_some() {
             content.truncate(self.rng.random_range(0..content.len().max(1)));
         }
         self.store.put(file, content.into()).await.unwrap();

@@ -25,7 +25,7 @@ def kill_leader(store):
 
 
 def restore(store, target):
-    """Deletes the directories of the killed replicas, and restores them as docs/backup.md says."""
+    """Deletes the directories of the killed replicas, and restores them as docs/restore.md says."""
     members = ",".join(f"{host}={host}:{PEER}={host}:{CLIENT}" for host in store.hosts)
     until = []
     for host in store.hosts:

@@ -66,6 +66,15 @@ s3:
   allowHttp: false
   # Secret with accessKey and secretKey; leave empty if the service account has access to the bucket.
   secretName: ""
+  # Secret with ca.crt, if the endpoint's certificate is signed by a private CA.
+  caSecretName: ""
+
+# See docs/backup.md.
+backup:
+  # s3://bucket/prefix, with the S3 settings above. Empty disables backups.
+  target: ""
+  # Secret with backup.key, from `quorate snapshot keygen`. Empty leaves backups unencrypted.
+  keySecretName: ""
 
 dataNodes:
   # Set to 0 when Milvus runs its own data nodes.

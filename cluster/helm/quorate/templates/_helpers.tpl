@@ -77,6 +77,10 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
       name: {{ .secretName }}
       key: secretKey
 {{- end }}
+{{- if .caSecretName }}
+- name: AWS_CA_BUNDLE
+  value: /etc/quorate/s3-ca/ca.crt
+{{- end }}
 {{- end }}
 {{- end -}}
 

@@ -100,6 +100,11 @@ spec:
               readOnly: true
             - name: scratch
               mountPath: /tmp
+            {{- if .Values.s3.caSecretName }}
+            - name: s3-ca
+              mountPath: /etc/quorate/s3-ca
+              readOnly: true
+            {{- end }}
             {{- if .Values.dataNodes.volume.enabled }}
             - name: objects
               mountPath: {{ include "quorate.objectStore" . }}
@@ -107,6 +112,11 @@ spec:
       volumes:
         - name: scratch
           emptyDir: {}
+        {{- with .Values.s3.caSecretName }}
+        - name: s3-ca
+          secret:
+            secretName: {{ . }}
+        {{- end }}
         - name: certs
           secret:
             secretName: {{ .Values.tls.secretName }}

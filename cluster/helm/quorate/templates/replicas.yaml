@@ -74,6 +74,14 @@ spec:
             {{- with include "quorate.milvusEnv" . | trim }}
             {{- . | nindent 12 }}
             {{- end }}
+            {{- with (.Values.backup).target }}
+            - name: QUORATE_SNAPSHOT_TARGET
+              value: {{ . | quote }}
+            {{- end }}
+            {{- if (.Values.backup).keySecretName }}
+            - name: QUORATE_SNAPSHOT_ENCRYPTIONKEYFILE
+              value: /etc/quorate/backup-key/backup.key
+            {{- end }}
             {{- range $name, $value := .Values.replicas.settings }}
             - name: {{ $name }}
               value: {{ $value | quote }}
@@ -119,6 +127,16 @@ spec:
               readOnly: true
             - name: scratch
               mountPath: /tmp
+            {{- if .Values.s3.caSecretName }}
+            - name: s3-ca
+              mountPath: /etc/quorate/s3-ca
+              readOnly: true
+            {{- end }}
+            {{- if (.Values.backup).keySecretName }}
+            - name: backup-key
+              mountPath: /etc/quorate/backup-key
+              readOnly: true
+            {{- end }}
             {{- if .Values.dataNodes.volume.enabled }}
             - name: objects
               mountPath: {{ include "quorate.objectStore" . }}
@@ -126,6 +144,17 @@ spec:
       volumes:
         - name: scratch
           emptyDir: {}
+        {{- with .Values.s3.caSecretName }}
+        - name: s3-ca
+          secret:
+            secretName: {{ . }}
+        {{- end }}
+        {{- with (.Values.backup).keySecretName }}
+        - name: backup-key
+          secret:
+            secretName: {{ . }}
+            defaultMode: 0440
+        {{- end }}
         {{- if .Values.dataNodes.volume.enabled }}
         - name: objects
           persistentVolumeClaim:

@@ -154,7 +154,9 @@ pub fn plan(
                 return wrong(error.to_string());
             }
         }
-        for once in [&member.name].into_iter().chain(addresses) {
+        // A member without a name is called by its address.
+        let name = Some(&member.name).filter(|name| **name != member.peer_addr);
+        for once in name.into_iter().chain(addresses) {
             if !seen.insert(once) {
                 return wrong(format!("{once} appears twice in the member list"));
             }

@@ -173,7 +173,7 @@ impl DataDir {
         };
         // Only the directory itself is private: another user may have to reach it after a `chown`.
         if let Some(parent) = path.parent() {
-            fs::create_dir_all(parent).map_err(io(parent))?;
+            fs::create_dir_all(parent).map_err(io(&path))?;
         }
         let created = DirBuilder::new().recursive(true).mode(0o700).create(&path);
         created.map_err(io(&path))?;

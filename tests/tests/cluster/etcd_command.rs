@@ -208,3 +208,34 @@ async fn compaction_by_revision_keeps_that_many_revisions() {
     assert!(error.message().contains("compacted"), "{error}");
     read(latest - 10).await.unwrap();
 }
+
+#[tokio::test]
+async fn members_are_restored_with_their_own_flags() {
+    let members = Members::new(3);
+    let target = members.directory.path().join("backup");
+    let setting = format!("--set quorate.snapshot.target={}", target.display());
+    let start_all = || (0..3).map(|it| members.start(it, &setting)).collect();
+    let mut processes: Vec<_> = start_all();
+    members.put(0, "kept").await;
+    until("the backup is current", async || {
+        let backup = &members.cli(0, &["status", "--serving"]).await["backup"];
+        (backup["lag_ms"] == 0 && backup["problem"] == "").then_some(())
+    })
+    .await;
+    for process in &mut processes {
+        process.kill().await.unwrap();
+    }
+    for member in 0..3 {
+        std::fs::remove_dir_all(members.data_dir(member)).unwrap();
+        let flags = members.command(member, &setting);
+        let flags = flags[1..].iter().map(String::as_str);
+        let restore = ["snapshot", "restore", "--etcd-flags"].into_iter();
+        let output = run(&restore.chain(flags).collect::<Vec<_>>(), &[]).await;
+        assert!(output.status.success(), "{output:?}");
+    }
+    let _processes: Vec<_> = start_all();
+    for member in 0..3 {
+        assert!(members.has(member, "kept").await);
+    }
+    members.cli(0, &["check", "--full"]).await;
+}

@@ -396,9 +396,11 @@ async fn a_copy_of_a_members_folder_does_not_make_a_second_member() {
     let copied = cluster.folder().join("copy");
     copy(&cluster.replica_folder(follower), &copied);
     cluster.start_replica(follower);
-    cluster.serves().await;
+    // Until the member is back and has a leader, nothing distinguishes the copy from a member that has moved.
+    cluster.catches_up(follower).await;
     let victim = (follower + 1) % 3;
     cluster.kill_replica(victim).await;
+    cluster.put("k", "2").await;
     let log = cluster.folder().join("copy.log");
     let mut double = start(&server_args(&copied, &cluster.ports(victim)), &log);
     for round in 0..10 {

@@ -85,7 +85,9 @@ async fn a_survivor_keeps_its_writes_and_the_lost_members_cannot_rejoin() {
     }
     cluster.is_equal_everywhere().await;
     let old = recovered["old_cluster_id"].as_str().unwrap();
-    cluster.json(&["gc", "adopt", "--from", old]).await;
+    cluster
+        .json(&["gc", "adopt", "--from", old, "--force"])
+        .await;
     no_alarm(&cluster).await;
 }
 

@@ -269,7 +269,7 @@ impl MemBlock {
 
 impl Block for MemBlock {
     fn read(&self, limit: usize) -> io::Result<Vec<u8>> {
-        self.with_bytes(|bytes| bytes.current.iter().copied().take(limit).collect())
+        self.with_bytes(|bytes| bytes.current[..limit.min(bytes.current.len())].to_vec())
     }
 
     fn write(&self, offset: u64, new: &[u8]) -> io::Result<()> {

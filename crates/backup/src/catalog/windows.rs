@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::Position;
+use super::{JITTER_MS, Position};
 use crate::target::{PieceName, SnapshotName};
 
 /// States without a gap between them, all of which can be restored.
@@ -20,9 +20,14 @@ pub struct Window {
 
 impl Window {
     fn new(snapshots: Vec<SnapshotName>, mut pieces: Vec<PieceName>) -> Option<Self> {
-        let from = Position::from(snapshots.first()?);
+        let mut from = Position::from(snapshots.first()?);
         let newest = Position::from(snapshots.last()?);
         pieces.retain(|piece| piece.last > from.index);
+        // The next entries may have been proposed just before the snapshot was taken, and applied after it.
+        let next_ms = pieces.first().map(|piece| piece.end_ms);
+        if let Some(ms) = next_ms.filter(|ms| from.ms.saturating_sub(*ms) <= JITTER_MS) {
+            from.ms = from.ms.min(ms);
+        }
         let archived = pieces.last().map(Position::from);
         Some(Self {
             from,
@@ -143,6 +148,24 @@ mod tests {
             spans(&[4, 15, 20], &pieces),
             [(4, 10, vec![1]), (15, 15, vec![]), (20, 30, vec![3])]
         );
+    }
+
+    #[test]
+    fn a_window_does_not_end_before_it_begins() {
+        let snapshot = SnapshotName {
+            cluster_id: "c".into(),
+            created_ms: 680,
+            index: 18,
+        };
+        let piece = PieceName {
+            last: 19,
+            first: 19,
+            end_ms: 646,
+            previous: 0,
+            id: 1,
+        };
+        let window = &windows(&[snapshot], vec![vec![piece]])[0];
+        assert_eq!((window.from.ms, window.until.ms), (646, 646));
     }
 
     #[test]

@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::{TryStreamExt, stream};
+use futures::TryStreamExt;
 use object_store::memory::InMemory;
 use object_store::path::Path;
 use object_store::{ObjectStore, ObjectStoreExt};
-use openraft::storage::RaftStateMachine;
 use quorate_meta::command::{Command, encode_entry_at, unfenced};
 use quorate_meta::{Ts, pb};
+use quorate_raft_store::testing::apply_at_once;
 use quorate_raft_store::{
     Entry, EntryPayload, MemDisk, Payload, SnapshotOrigin, StateStore, log_id, open_mem,
 };
@@ -58,6 +58,12 @@ pub struct History {
     pub rivals: Vec<String>,
     now_ms: u64,
     marks: u64,
+}
+
+fn apply(store: &StateStore<MetaMachine>, entry: &Entry) {
+    if let EntryPayload::Normal(payload) = &entry.payload {
+        apply_at_once(store, [(entry.log_id, payload.0.clone())]).unwrap();
+    }
 }
 
 impl History {
@@ -136,9 +142,8 @@ impl History {
     /// Starts a cluster that continues `log`.
     async fn begin(&mut self, log: Vec<Entry>, ancestors: Vec<(String, u64)>) -> Cluster {
         let machine = Arc::new(MetaMachine::new());
-        let (_, mut store) = open_mem(&MemDisk::new(), machine, Duration::ZERO).unwrap();
-        let entries = log.iter().map(|entry| Ok((entry.clone(), None)));
-        store.apply(stream::iter(entries)).await.unwrap();
+        let (_, store) = open_mem(&MemDisk::new(), machine, Duration::ZERO).unwrap();
+        log.iter().for_each(|entry| apply(&store, entry));
         let id = format!("{:08x}", self.rng.random::<u32>());
         let catalog = Catalog::read(&self.target).await.unwrap();
         let end = |(id, index): &(String, u64)| {
@@ -188,9 +193,8 @@ impl History {
                 log_id: log_id(1, index),
                 payload: EntryPayload::Normal(Payload(payload)),
             };
-            cluster.log.push(entry.clone());
-            let applying = cluster.store.apply(stream::iter([Ok((entry, None))]));
-            applying.await.unwrap();
+            apply(&cluster.store, &entry);
+            cluster.log.push(entry);
             let wall_ms = self.now_ms;
             let states = self.states.entry(cluster.id.clone()).or_default();
             states.insert(index, TrueState { mark, wall_ms });

@@ -176,6 +176,8 @@ impl Cluster {
     ) -> Arc<Self> {
         let mut config = config();
         if has_backups {
+            // The backup keeps files only if the settings name an object store.
+            config.object_store.url = "objects".into();
             config.snapshot.target = "bucket".into();
             config.snapshot.schedule = Some(Duration::from_secs(15));
             config.snapshot.keep = 2;

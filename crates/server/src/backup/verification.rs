@@ -26,7 +26,7 @@ const SCRATCH: &str = "verify";
 /// Disk space that must remain above the level at which the disk counts as nearly full.
 const DISK_MARGIN: u64 = 64 << 20;
 /// The child's memory: it keeps segments there, but not keys.
-const BASE_MEMORY: u64 = 128 << 20;
+const BASE_MEMORY: u64 = 256 << 20;
 const SEGMENT_MEMORY: u64 = 700;
 
 /// Has a replica run each test that is due, while this one is the leader.

@@ -50,7 +50,7 @@ FIGURES ?= $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/quorate/cost.json
 
 help: ## list the targets
 	@echo "make TARGET, where TARGET is one of"
-	@sed -n 's/^\([a-z-]*\):.*## \(.*\)/  \1\t\2/p' $(MAKEFILE_LIST) | expand -t 18
+	@sed -n 's/^\([a-z0-9-]*\):.*## \(.*\)/  \1\t\2/p' $(MAKEFILE_LIST) | expand -t 18
 
 setup: ## check the build dependencies and install missing ones
 	@scripts/setup.sh

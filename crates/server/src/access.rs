@@ -2,6 +2,12 @@
 //!
 //! Every replica checks requests, including forwarded ones, against the tokens and the time in its applied state.
 
+pub(crate) mod audit;
+pub(crate) mod browser;
+pub(crate) mod exposure;
+pub(crate) mod gate;
+pub(crate) mod open_ports;
+
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -24,7 +30,7 @@ const OPERATOR_TOKEN_BYTES_MIN: usize = 32;
 /// How long what was read from the operator token's file is used.
 const OPERATOR_TOKEN_AGE: Duration = Duration::from_secs(1);
 
-/// A request in any of the forms in which it reaches [`Host::admit`](crate::host::Host::admit).
+/// A request in any of the forms in which it reaches [`Host::admit`](crate::replica::host::Host::admit).
 pub(super) trait Credentials {
     /// Calls `check` with the extensions and headers that identify the client. The fast paths build these only when
     /// they are asked for.

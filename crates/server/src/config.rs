@@ -14,8 +14,10 @@ mod keys;
 mod kind;
 mod milvus;
 mod parse;
+pub(crate) mod prerequisites;
 mod running;
 mod source;
+pub(crate) mod tls;
 mod variables;
 mod yaml;
 

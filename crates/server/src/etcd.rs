@@ -1,34 +1,35 @@
 //! The etcd API on this replica: its port and its requests to the leader. The RPC handlers are in
 //! [`grpc`](crate::grpc).
 
-mod admission;
+mod auth;
 mod candidacy;
-mod fast_path;
-mod gateway;
+mod cluster;
+mod election;
+pub(crate) mod fast_path;
+pub(crate) mod gateway;
 mod health;
-mod leader_requests;
+mod kv;
+pub(crate) mod lock;
+mod maintenance;
 mod own_writes;
-mod port;
+mod permission;
 mod reads;
-mod shared_port;
 mod store_changes;
-mod token_header;
+pub(crate) mod token_header;
 
 use quorate_etcd::api::ResponseHeader;
 use tokio::sync::Semaphore;
 use tonic::Status;
 
-use crate::host::Host;
-use crate::read_queue::ReadQueue;
-use leader_requests::RenewLease;
+use crate::replica::host::Host;
+use crate::replica::leader_requests::RenewLease;
+use crate::replica::read_queue::ReadQueue;
 use own_writes::OwnWrites;
 
 pub(crate) use candidacy::Candidacy;
 pub(crate) use fast_path::ForwardedSmallCalls;
 pub(crate) use health::liveness_routes;
-pub(crate) use leader_requests::{ReadIndex, read_index, renew_lease, withdraw};
 pub(crate) use own_writes::note_applied;
-pub(crate) use port::{ClientPorts, STREAMS_MAX, serve, with_services};
 pub(crate) use reads::serve_reads as answer_reads;
 pub(crate) use store_changes::StoreChanges;
 

@@ -18,16 +18,14 @@ use quorate_rpc::status::{self, Code};
 use tonic::{Request, Response, Status};
 
 use crate::config::in_numbers;
-use crate::host::Host;
+use crate::replica::host::Host;
 
-pub(crate) use etcd::{LockServices, SmallCall};
-
-type Answer<T> = Result<Response<T>, Status>;
+pub(crate) type Answer<T> = Result<Response<T>, Status>;
 
 /// All client-facing services of a replica.
 #[derive(Clone)]
 pub(crate) struct Services {
-    host: Arc<Host>,
+    pub(crate) host: Arc<Host>,
 }
 
 impl Services {
@@ -72,7 +70,7 @@ macro_rules! quorate_method {
     ($self:ident, $request:ident, $method:ident) => {{
         let coordinator = $self.host.coordinator()?;
         let answer = coordinator.$method($request.into_inner()).await;
-        let answer = answer.map_err(crate::stale::stale_read_error);
+        let answer = answer.map_err(crate::ports::consistency::stale_read_error);
         answer.map(Response::new).map_err(|error| error.to_grpc())
     }};
 }
@@ -85,7 +83,7 @@ macro_rules! milvus_method {
             .check_serves_milvus(is_from_milvus($request.metadata().as_ref()))
             .map_err(|error| error.to_grpc())?;
         let answer = coordinator.$method($request.into_inner()).await;
-        match answer.map_err(crate::stale::stale_read_error) {
+        match answer.map_err(crate::ports::consistency::stale_read_error) {
             Ok(answer) => Ok(Response::new(answer)),
             Err(error) if error.is_transport() => Err(error.to_grpc()),
             Err(error) => {
@@ -103,7 +101,6 @@ macro_rules! milvus_method {
 
 mod admin;
 mod doctor;
-mod etcd;
 mod keys;
 mod tools;
 

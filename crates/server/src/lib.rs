@@ -5,51 +5,17 @@
 //! support the process that calls [`run`].
 
 mod access;
-mod activity;
-mod audit;
-mod backup;
-mod bootstrap;
-mod browser;
-mod call_counts;
-mod cluster_check;
 pub mod config;
 pub mod console;
-mod doctor;
 mod etcd;
-mod exposure;
-mod files;
-mod gate;
 mod grpc;
-mod health_port;
-mod history;
-mod host;
-mod http;
 pub mod limits;
-mod listen;
-mod member_attributes;
-mod members;
+mod membership;
 mod metrics;
-mod missing;
 mod monitor;
-mod open_ports;
-mod own_reads;
-mod peer;
-mod read_queue;
-pub mod recovery;
-mod reload;
-mod removal;
+mod ports;
+mod process;
 mod replica;
-mod replicas;
-mod reply_stamp;
-mod resolved_peers;
-mod retired;
-mod running_out;
-mod scrape;
-mod security;
-mod sidecar;
-mod stale;
-pub mod threads;
-pub mod watchdog;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -61,9 +27,15 @@ use quorate_runtime::tasks::run_restarting;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
-use host::Host;
-pub use listen::BoundPorts;
-pub use missing::missing;
+use access::exposure;
+pub use config::prerequisites::missing;
+pub use membership::recovery;
+use membership::{bootstrap, removal};
+pub use ports::BoundPorts;
+use process::open_files;
+pub use process::{threads, watchdog};
+use replica::host::Host;
+use replica::reload;
 
 use crate::config::Running;
 
@@ -224,7 +196,7 @@ async fn open(
     settings: &Arc<Running>,
 ) -> Result<(BoundPorts, threads::Runtimes, Arc<Host>), ServerError> {
     let config = settings.config();
-    let files = files::FileBudget::take(&config);
+    let files = open_files::FileBudget::take(&config);
     let listening = BoundPorts::bind(&config).await?;
     let runtimes = threads::Runtimes::start().map_err(ServerError::Threads)?;
     let host = Host::open(settings.clone(), runtimes.handles(), files)?;

@@ -21,8 +21,9 @@ use quorate_rpc::slots::HELLO_TIMEOUT;
 use quorate_rpc::token::TOKEN_BYTES_MAX;
 use quorate_rpc::{MAX_ENCODE_BYTES, MAX_REQUEST_BYTES};
 
-use crate::etcd::{RENEWALS_MAX, STREAMS_MAX};
-use crate::files::PEERS_MAX;
+use crate::etcd::RENEWALS_MAX;
+use crate::ports::etcd::STREAMS_MAX;
+use crate::process::open_files::PEERS_MAX;
 
 /// A limit as the documentation describes it.
 pub struct Limit {

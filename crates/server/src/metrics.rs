@@ -1,6 +1,8 @@
 //! Metrics for a replica's health, disk, Raft state and rejected requests. Also collects the metrics of all other
 //! crates.
 
+pub(crate) mod requests;
+
 use std::path::Path;
 
 use quorate_coord::alarm::Alarm;

@@ -4,18 +4,23 @@
 //! accepted, which state has diverged, and how healthy this replica is. The other modules measure, query peers and act
 //! on the decisions. Each check runs in its own task, so one that hangs on the disk does not block the others.
 
+pub(crate) mod activity;
+pub(crate) mod backup;
 mod data;
-mod disk;
 mod disk_space;
+pub(crate) mod doctor;
+pub(crate) mod history;
 mod level;
 mod log;
-mod lost_entries;
 mod network;
 mod objects;
 mod outage;
 mod peers;
-mod replicas;
+mod replica_events;
+pub(crate) mod replica_list;
 mod report;
+pub(crate) mod running_out;
+pub(crate) mod scrape;
 mod settings;
 mod space;
 mod state_verdict;
@@ -39,16 +44,17 @@ use quorate_runtime::tasks::run_restarting;
 use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::history;
-use super::host::Host;
 use super::replica::Replica;
-use super::{backup, member_attributes, resolved_peers};
-use disk::{DiskRoom, DiskState};
+use crate::membership::attributes;
+use crate::membership::existing_backup;
+use crate::replica::disk::{DiskRoom, DiskState};
+use crate::replica::host::Host;
+use crate::replica::resolved_peers;
 use report::Facts;
 
+use crate::replica::lost_entries;
 pub(super) use data::damaged;
 pub(super) use disk_space::{prepare_reserve, room_left, wait_more_room};
-pub(super) use lost_entries::find_lost_entries;
 pub(super) use network::peer_statuses;
 pub(super) use report::{Condition, HealthReport, report};
 pub(super) use settings::differing_settings;
@@ -177,7 +183,7 @@ impl ReplicaHealth {
     }
 
     /// Term and index of the last entry that this replica has acknowledged, by what the others know.
-    fn acknowledged(&self) -> (u64, u64) {
+    pub(crate) fn acknowledged(&self) -> (u64, u64) {
         let peers = self.peers.lock();
         let known = peers.values().map(|heard| heard.acknowledged);
         known.max().unwrap_or_default()
@@ -342,7 +348,7 @@ pub(super) async fn run(host: &Arc<Host>) -> String {
         // A member, above all that of a drill, does not look at the target.
         biased;
         replica = joined => replica,
-        never = backup::found::watch(host) => match never {},
+        never = existing_backup::watch(host) => match never {},
     };
     host.alarms().set(Alarm::BackupFound, None);
     let directory = host.data_dir().path();
@@ -352,14 +358,14 @@ pub(super) async fn run(host: &Arc<Host>) -> String {
         it = run_restarting("peers-health", || peers::watch(&replica)) => never(it),
         it = run_restarting("disk-duty", || steer::watch(host, &replica)) => never(it),
         it = run_restarting("network", || network::watch(host, &replica)) => never(it),
-        it = run_restarting("member-attributes", || member_attributes::publish(host, &replica)) => never(it),
+        it = run_restarting("member-attributes", || attributes::publish(host, &replica)) => never(it),
         it = run_restarting("resolved-peers", || resolved_peers::keep_current(directory, replica.links())) => never(it),
         it = run_restarting("disk-space", || space::watch(host, &replica)) => never(it),
         it = run_restarting("log-size", || log::watch(host, &replica)) => never(it),
         it = run_restarting("feature-level", || level::watch(host, &replica)) => never(it),
         it = run_restarting("backup", || in_background(host, backup::watch(host.clone(), replica.clone()))) => never(it),
         it = run_restarting("object-store", || objects::watch(&replica)) => never(it),
-        it = run_restarting("replica-events", || replicas::watch(host, &replica)) => never(it),
+        it = run_restarting("replica-events", || replica_events::watch(host, &replica)) => never(it),
         it = run_restarting("history", || history::watch(host, &replica)) => never(it),
         it = run_restarting("settings-compare", || settings::watch(host, &replica)) => never(it),
         it = run_restarting("key-usage", || sample_key_usage(host, &replica)) => never(it),

@@ -1,5 +1,15 @@
 //! A cluster member: the Raft node and the coordinator, running on the log and state in the data directory.
 
+pub(crate) mod disk;
+pub(crate) mod host;
+pub(crate) mod leader_requests;
+pub(crate) mod lost_entries;
+pub(crate) mod markers;
+pub(crate) mod read_queue;
+pub(crate) mod reads;
+pub(crate) mod reload;
+pub(crate) mod resolved_peers;
+
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -21,11 +31,12 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::ServerError;
-use super::monitor::{ReplicaHealth, find_lost_entries};
-use super::security::PortSecurity;
-use super::threads::Handles;
+use super::monitor::ReplicaHealth;
 use crate::config::Config;
-use crate::{backup, resolved_peers, retired};
+use crate::config::tls::PortSecurity;
+use crate::monitor::backup;
+use crate::process::threads::Handles;
+use lost_entries::find_lost_entries;
 
 /// How long a stopping leader waits for its successor.
 const HANDOVER: Duration = Duration::from_secs(1);
@@ -105,7 +116,7 @@ impl Replica {
         let members: Vec<_> = members.map(|(id, member)| (*id, member.clone())).collect();
         links.set_members(&members);
         if let Some(reason) = find_lost_entries(data_dir.path(), &links, &monitor).await {
-            retired::OUT_OF_SERVICE.write_reason(data_dir, &reason);
+            markers::OUT_OF_SERVICE.write_reason(data_dir, &reason);
             return Err(ServerError::OutOfService(reason));
         }
         let network = MemberNetwork::new(Arc::new(links.clone()))

@@ -208,7 +208,7 @@ pub fn load<V: Into<OsString>>(
     }
 }
 
-/// Reads settings to check them. Returns all errors, but not what is [missing](crate::missing()).
+/// Reads settings to check them. Returns all errors, but not what is [missing](crate::config::prerequisites()).
 pub fn read<V: Into<OsString>>(
     file: Option<&Path>,
     variables: impl IntoIterator<Item = (V, V)>,

@@ -14,7 +14,7 @@ use tokio::time::timeout;
 use tonic::{Code, Status};
 
 use super::store_changes::CallerChanges;
-use crate::host::Host;
+use crate::replica::host::Host;
 
 /// Seconds of a lease for a caller who has none, as in etcd.
 const TTL_SECONDS: i64 = 60;

@@ -4,6 +4,8 @@
 //! Invariant: a request takes the fast path only if every layer of the port would admit it. Any other request takes the
 //! regular path, as does one that found no leader, so each rejection is implemented in one place.
 
+pub(crate) mod request;
+
 use std::convert::Infallible;
 use std::sync::Arc;
 
@@ -24,11 +26,12 @@ use tokio::sync::{Mutex, mpsc};
 use tokio::task::yield_now;
 use tonic::Status;
 
+use super::fast_path::request::SmallCall;
 use super::token_header::move_token;
 use crate::access::Credentials;
-use crate::browser::is_browser;
-use crate::grpc::{Services, SmallCall};
-use crate::host::Host;
+use crate::access::browser::is_browser;
+use crate::grpc::Services;
+use crate::replica::host::Host;
 
 /// Small calls that wait for their turn. Further ones take the usual way.
 const WAITING_MAX: usize = 16_384;
@@ -66,7 +69,7 @@ fn has_plain_headers(headers: &HeaderMap) -> bool {
 }
 
 /// The small calls of a port.
-pub(super) struct SmallCalls {
+pub(crate) struct SmallCalls {
     host: Arc<Host>,
     services: Services,
     forward: ForwardLayer,
@@ -88,7 +91,7 @@ struct Waiting {
 
 impl SmallCalls {
     /// Those of a replica, with what the port's other calls have.
-    pub(super) fn new(
+    pub(crate) fn new(
         host: Arc<Host>,
         services: Services,
         forward: ForwardLayer,
@@ -108,7 +111,7 @@ impl SmallCalls {
     }
 
     /// Takes small calls out of what arrives at the port.
-    pub(super) fn express(self: &Arc<Self>) -> ExpressFor {
+    pub(crate) fn express(self: &Arc<Self>) -> ExpressFor {
         let calls = self.clone();
         Arc::new(move |caller: &Caller| -> Box<dyn Express> {
             let (calls, caller) = (calls.clone(), Arc::new(caller.clone()));
@@ -117,7 +120,7 @@ impl SmallCalls {
     }
 
     /// Answers the calls that are taken. Never returns.
-    pub(super) async fn answer(self: &Arc<Self>) -> Infallible {
+    pub(crate) async fn answer(self: &Arc<Self>) -> Infallible {
         let mut waiting = self.waiting.lock().await;
         let mut running = FuturesUnordered::new();
         let mut turn = Vec::new();

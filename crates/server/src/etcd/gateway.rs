@@ -7,10 +7,10 @@ use axum::{Json, Router};
 use serde::Serialize;
 
 use super::{CLUSTER_VERSION, VERSION, health};
-use crate::host::Host;
+use crate::replica::host::Host;
 
 /// `/version` and the health checks; with `quorate.etcd.clientApi` also `/metrics`.
-pub(super) fn routes(host: Arc<Host>) -> Router {
+pub(crate) fn routes(host: Arc<Host>) -> Router {
     let routes = health::routes()
         .route("/version", get(version))
         .with_state(host.clone());

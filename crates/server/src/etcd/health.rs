@@ -13,7 +13,7 @@ use quorate_replica::consensus::RaftRole;
 use serde::Serialize;
 use tonic::Status;
 
-use crate::host::Host;
+use crate::replica::host::Host;
 
 /// What `/livez` and `/readyz` look at.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -12,7 +12,7 @@ use quorate_rpc::headers;
 use tonic::Status;
 use tonic::body::Body;
 
-use crate::host::Host;
+use crate::replica::host::Host;
 
 /// How long a read waits for the writes to be applied here.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(5);

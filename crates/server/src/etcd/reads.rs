@@ -7,8 +7,8 @@ use quorate_coord::CoordError;
 use quorate_etcd_server::EtcdError;
 use tonic::Status;
 
-use super::leader_requests::ReadIndex;
-use crate::host::Host;
+use crate::replica::host::Host;
+use crate::replica::leader_requests::ReadIndex;
 
 /// How long it may take until this replica has applied what the leader had.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(5);

@@ -21,9 +21,9 @@ use tonic::metadata::{Ascii, MetadataValue};
 use tonic::{Request, Status};
 use tower::Layer;
 
-use super::leader_requests::passed_on;
 use crate::grpc::Services;
-use crate::host::Host;
+use crate::replica::host::Host;
+use crate::replica::leader_requests::passed_on;
 
 /// Makes changes at the leader.
 #[derive(Clone)]

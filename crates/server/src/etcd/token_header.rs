@@ -10,13 +10,13 @@ use tonic::body::Body;
 const TOKEN: &str = "token";
 
 /// Moves the token of a request.
-pub(super) fn moved(mut request: Request<Body>) -> Request<Body> {
+pub(crate) fn moved(mut request: Request<Body>) -> Request<Body> {
     move_token(request.headers_mut());
     request
 }
 
 /// The same for its headers. As in etcd, `token` counts before `authorization`.
-pub(super) fn move_token(headers: &mut HeaderMap) {
+pub(crate) fn move_token(headers: &mut HeaderMap) {
     let own = headers.remove(TOKEN).filter(|token| !token.is_empty());
     let bare = |value: &&HeaderValue| !value.is_empty() && !value.as_bytes().contains(&b' ');
     let given = own.or_else(|| headers.get(header::AUTHORIZATION).filter(bare).cloned());

@@ -6,8 +6,9 @@ use quorate_rpc::{Call, Role};
 use tonic::{Request, Response, Status};
 
 use super::{Answer, Services};
-use crate::audit::Duty;
-use crate::{members, replicas, running_out, scrape};
+use crate::access::audit::Duty;
+use crate::membership::changes;
+use crate::monitor::{replica_list, running_out, scrape};
 
 /// How long a replica tries to catch up with a leader before it sends a snapshot that is marked as stale.
 const SNAPSHOT_CATCH_UP: std::time::Duration = std::time::Duration::from_secs(5);
@@ -110,7 +111,7 @@ impl Admin for Services {
         &self,
         request: Request<admin::AddMemberRequest>,
     ) -> Answer<admin::AddMemberResponse> {
-        let added = members::add(&self.host, request.into_inner()).await;
+        let added = changes::add(&self.host, request.into_inner()).await;
         added.map(Response::new)
     }
 
@@ -118,7 +119,7 @@ impl Admin for Services {
         &self,
         request: Request<admin::PromoteMemberRequest>,
     ) -> Answer<admin::PromoteMemberResponse> {
-        let promoted = members::promote(&self.host, request.into_inner()).await;
+        let promoted = changes::promote(&self.host, request.into_inner()).await;
         promoted.map(Response::new)
     }
 
@@ -126,7 +127,7 @@ impl Admin for Services {
         &self,
         request: Request<admin::RemoveMemberRequest>,
     ) -> Answer<admin::RemoveMemberResponse> {
-        let removed = members::remove(&self.host, request.into_inner()).await;
+        let removed = changes::remove(&self.host, request.into_inner()).await;
         removed.map(Response::new)
     }
 
@@ -134,7 +135,7 @@ impl Admin for Services {
         &self,
         request: Request<admin::UpdateMemberRequest>,
     ) -> Answer<admin::UpdateMemberResponse> {
-        let updated = members::update(&self.host, request.into_inner()).await;
+        let updated = changes::update(&self.host, request.into_inner()).await;
         updated.map(Response::new)
     }
 
@@ -142,7 +143,7 @@ impl Admin for Services {
         &self,
         request: Request<admin::FindMembersRequest>,
     ) -> Answer<admin::FindMembersResponse> {
-        let found = members::find(&self.host, request.into_inner()).await;
+        let found = changes::find(&self.host, request.into_inner()).await;
         found.map(Response::new)
     }
 
@@ -150,7 +151,7 @@ impl Admin for Services {
         &self,
         request: Request<admin::TransferLeaderRequest>,
     ) -> Answer<admin::TransferLeaderResponse> {
-        let handed = members::transfer(&self.host, request.into_inner()).await;
+        let handed = changes::transfer(&self.host, request.into_inner()).await;
         handed.map(Response::new)
     }
 
@@ -316,7 +317,9 @@ impl Admin for Services {
         let is_operator = self.is_for_operator(&request);
         let coordinator = self.host.coordinator()?;
         let answer = coordinator.list_events(request.into_inner(), is_operator);
-        let answer = answer.await.map_err(crate::stale::stale_read_error);
+        let answer = answer
+            .await
+            .map_err(crate::ports::consistency::stale_read_error);
         answer.map(Response::new).map_err(|error| error.to_grpc())
     }
 
@@ -331,7 +334,7 @@ impl Admin for Services {
         &self,
         _: Request<admin::ListReplicasRequest>,
     ) -> Answer<admin::ListReplicasResponse> {
-        Ok(Response::new(replicas::list(&self.host)))
+        Ok(Response::new(replica_list::list(&self.host)))
     }
 
     async fn list_running_out(

@@ -11,7 +11,7 @@ impl Doctor for Services {
         &self,
         request: Request<doctor::ExamineRequest>,
     ) -> Answer<doctor::ExamineResponse> {
-        let examined = crate::doctor::examine(&self.host, self.is_for_operator(&request));
+        let examined = crate::monitor::doctor::examine(&self.host, self.is_for_operator(&request));
         examined.await.map(Response::new)
     }
 

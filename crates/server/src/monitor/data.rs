@@ -10,7 +10,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::state_verdict::{StateVerdict, verdict};
 use super::{Host, Replica};
-use crate::retired;
+use crate::replica::markers;
 
 const COMPARE_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a replica that has failed checks its data for damage.
@@ -51,7 +51,7 @@ pub(super) async fn wait_outvoted(host: &Host, replica: &Replica) -> String {
                      {index}; {REJOIN}",
                     host.data_dir().path().display()
                 );
-                retired::OUT_OF_SERVICE.write_reason(host.data_dir(), &reason);
+                markers::OUT_OF_SERVICE.write_reason(host.data_dir(), &reason);
                 return reason;
             }
         }
@@ -77,7 +77,7 @@ pub(super) async fn wait_unsound(host: &Host, replica: &Arc<Replica>) -> String 
         match found {
             Ok(Found::Damage(damage)) => {
                 let reason = format!("{damage}; {REJOIN}");
-                retired::OUT_OF_SERVICE.write_reason(host.data_dir(), &reason);
+                markers::OUT_OF_SERVICE.write_reason(host.data_dir(), &reason);
                 return reason;
             }
             // The state is sound, and a new snapshot is made from it.
@@ -106,7 +106,7 @@ pub(crate) async fn damaged(host: &Arc<Host>) -> Option<String> {
         .ok()?
         .ok()??;
     let reason = format!("{damage}; {REJOIN}");
-    retired::OUT_OF_SERVICE.write_reason(host.data_dir(), &reason);
+    markers::OUT_OF_SERVICE.write_reason(host.data_dir(), &reason);
     Some(reason)
 }
 

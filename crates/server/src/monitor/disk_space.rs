@@ -9,10 +9,10 @@ use std::time::Duration;
 use nix::fcntl::posix_fallocate;
 use nix::sys::statvfs::statvfs;
 
-use super::disk::DiskRoom;
 use super::{Host, Replica};
 use crate::config::DiskConfig;
 use crate::metrics;
+use crate::replica::disk::DiskRoom;
 
 const INTERVAL: Duration = Duration::from_millis(250);
 const RESERVE: &str = "reserve";

@@ -6,7 +6,7 @@ use std::time::Duration;
 use quorate_meta::feature;
 
 use super::{Host, Replica};
-use crate::members;
+use crate::membership::changes;
 
 const INTERVAL: Duration = Duration::from_millis(500);
 
@@ -22,7 +22,7 @@ pub(super) async fn watch(host: &Host, replica: &Replica) -> Infallible {
             continue;
         }
         // The next round tries again.
-        if let Err(status) = members::raise_feature_level(host, supported).await {
+        if let Err(status) = changes::raise_feature_level(host, supported).await {
             tracing::debug!(%status, "failed to raise the feature level");
         }
     }

@@ -10,8 +10,8 @@ use quorate_replica::transport::MemberLinks;
 use quorate_rpc::proto::quorate::peer::{self, HealthResponse};
 use tokio::time::Instant;
 
-use super::disk::DiskState;
 use super::{Heard, Replica};
+use crate::replica::disk::DiskState;
 
 const INTERVAL: Duration = Duration::from_secs(1);
 const TIMEOUT: Duration = Duration::from_millis(900);

@@ -9,10 +9,11 @@ use quorate_raft_store::MemberId;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
-use super::disk::is_slow;
 use super::steering::{Outlook, Peer, duty};
 use super::{Host, Replica};
-use crate::{members, metrics};
+use crate::membership::changes;
+use crate::metrics;
+use crate::replica::disk::is_slow;
 
 const INTERVAL: Duration = Duration::from_millis(100);
 /// Time between two syncs that only test whether a slow disk is quick again.
@@ -111,7 +112,7 @@ async fn make_way(host: Arc<Host>, replica: Arc<Replica>, successor: MemberId) {
         .collect();
     let alarms = alarms.join("; ");
     tracing::warn!(successor = successor.0, "transferring leadership: {alarms}");
-    if let Err(status) = members::hand_over_to(&host, successor, &alarms).await {
+    if let Err(status) = changes::hand_over_to(&host, successor, &alarms).await {
         tracing::warn!(
             successor = successor.0,
             "failed to transfer leadership: {}",

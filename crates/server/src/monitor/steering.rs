@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use quorate_raft_store::MemberId;
 
-use super::disk::DiskState;
+use crate::replica::disk::DiskState;
 
 /// How long a replica with an unfit disk leaves an election to the others. They may lack entries that it has;
 /// then it must stand for election after all.

@@ -1,0 +1,275 @@
+//! The audit trail. An operator action is recorded in the Raft log before it is executed, and its outcome afterwards.
+//!
+//! Once the audit trail is active, an action on the leader starts only after it has been recorded. An action on a
+//! single replica, which may have no leader, is recorded if possible and always written to that replica's own log.
+
+mod action;
+
+use std::any::Any;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use futures::stream::{self, BoxStream};
+use futures::{FutureExt, StreamExt};
+use quorate_meta::{CollectionId, RejectReason};
+use quorate_rpc::Role;
+use quorate_rpc::audit::{AuditedRequest, Auditor, RecordOutcome};
+use quorate_rpc::calls::AnsweredBy;
+use quorate_rpc::proto::quorate::admin::{InitRequest, ReloadConfigRequest};
+use quorate_rpc::proto::quorate::peer::RecordRequest;
+use quorate_rpc::status::not_applied;
+use tokio::runtime::Handle;
+use tokio::time::{Instant, sleep, timeout};
+use tonic::Status;
+
+use crate::replica::host::Host;
+
+use crate::grpc::is_from_milvus;
+use quorate_coord::CoordError;
+use quorate_coord::service::trail_text;
+
+/// How long a replica waits for the leader to record its own action.
+const CALL_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a caller waits until the outcome is recorded. After that, recording goes on without the caller.
+const END_WAIT: Duration = Duration::from_millis(500);
+/// How long recording the outcome is tried. The action itself may have changed the leader.
+const END_TIMEOUT: Duration = Duration::from_secs(15);
+/// The same for a newly formed cluster: its replicas first have to find out that all of them support the audit
+/// trail.
+const FORMED_TIMEOUT: Duration = Duration::from_secs(60);
+/// How long the caller of `init` waits for that. After that, recording goes on without the caller.
+const FORMED_WAIT: Duration = Duration::from_secs(3);
+const PAUSE: Duration = Duration::from_millis(200);
+
+/// Who carries an action out.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Duty {
+    /// The leader, for the cluster.
+    Leader,
+    /// The replica that was asked, for itself.
+    Own,
+}
+
+/// Whether there is no trail yet, because some members run an earlier release.
+fn is_early(error: &CoordError) -> bool {
+    matches!(error, CoordError::Rejected(RejectReason::IllegalState, _))
+}
+
+/// A recorded action that has not ended. If its caller does not wait for the end, it is recorded as broken off.
+pub(crate) struct Recorded {
+    host: Arc<Host>,
+    /// Its number in the trail, if it got there.
+    number: Option<u64>,
+}
+
+impl Recorded {
+    /// Records the outcome, even if another replica leads by then.
+    async fn end(mut self, outcome: String) {
+        if let Some(number) = self.number.take() {
+            let telling = self.host.clone().tell_end(number, outcome);
+            // The task continues after the timeout.
+            let _ = timeout(END_WAIT, tokio::spawn(telling)).await;
+        }
+    }
+
+    /// Records the outcome of a stream of responses when it ends.
+    pub(crate) fn end_with<T: Send + 'static>(
+        self,
+        responses: BoxStream<'static, Result<T, Status>>,
+    ) -> BoxStream<'static, Result<T, Status>> {
+        let next = |state: Option<(BoxStream<'static, Result<T, Status>>, Self)>| async {
+            let (mut responses, recorded) = state?;
+            match responses.next().await {
+                Some(Ok(response)) => Some((Ok(response), Some((responses, recorded)))),
+                Some(Err(status)) => {
+                    recorded.end(action::outcome(Err(&status))).await;
+                    Some((Err(status), None))
+                }
+                None => {
+                    recorded.end(action::outcome(Ok(&()))).await;
+                    None
+                }
+            }
+        };
+        stream::unfold(Some((responses, self)), next).boxed()
+    }
+}
+
+impl Drop for Recorded {
+    fn drop(&mut self) {
+        if let Some(number) = self.number.take()
+            && let Ok(runtime) = Handle::try_current()
+        {
+            runtime.spawn(self.host.clone().tell_end(number, "interrupted".to_owned()));
+        }
+    }
+}
+
+impl Host {
+    /// Records what `who` has asked for.
+    ///
+    /// # Errors
+    /// It could not be recorded, and must not be begun.
+    pub(crate) async fn record(
+        self: &Arc<Self>,
+        duty: Duty,
+        who: &str,
+        what: &str,
+    ) -> Result<Recorded, Status> {
+        let number = self.begin(duty, who, what).await?;
+        let host = self.clone();
+        Ok(Recorded { host, number })
+    }
+
+    async fn begin(&self, duty: Duty, who: &str, what: &str) -> Result<Option<u64>, Status> {
+        let (who, what) = (trail_text(who), trail_text(what));
+        tracing::info!(who, "requested {what}");
+        if duty == Duty::Own {
+            let request = RecordRequest {
+                who,
+                what,
+                ..Default::default()
+            };
+            let recorded = timeout(CALL_TIMEOUT, self.tell_leader(request)).await;
+            let late = |_| Err(Status::deadline_exceeded("no response from the leader"));
+            return Ok(recorded.unwrap_or_else(late).map_or_else(
+                |status| {
+                    tracing::warn!("failed to write to the audit trail: {}", status.message());
+                    None
+                },
+                Some,
+            ));
+        }
+        match self.coordinator()?.record_audit(&who, &what).await {
+            Ok(number) => Ok(Some(number)),
+            Err(error) if is_early(&error) => Ok(None),
+            Err(CoordError::Unknown(reason)) => Err(not_applied(Status::unavailable(format!(
+                "not started, because it could not be recorded in the audit trail: {reason}"
+            )))),
+            Err(error) => Err(error.to_grpc()),
+        }
+    }
+
+    async fn tell_end(self: Arc<Self>, number: u64, outcome: String) {
+        let request = RecordRequest {
+            number,
+            outcome,
+            ..Default::default()
+        };
+        let telling = self.tell_until(Instant::now() + END_TIMEOUT, request);
+        quorate_runtime::tasks::run_once("audit", telling).await;
+    }
+
+    /// Records that the cluster was formed, as soon as there is a trail.
+    async fn record_formed(self: Arc<Self>, who: String, what: String) {
+        let recording = tokio::spawn(quorate_runtime::tasks::run_once("audit", async move {
+            let request = RecordRequest {
+                who,
+                what,
+                ..Default::default()
+            };
+            let until = Instant::now() + FORMED_TIMEOUT;
+            if let Some(number) = self.tell_until(until, request).await {
+                self.tell_end(number, "done".to_owned()).await;
+            }
+        }));
+        // The task continues after the timeout.
+        let _ = timeout(FORMED_WAIT, recording).await;
+    }
+
+    async fn tell_until(&self, until: Instant, request: RecordRequest) -> Option<u64> {
+        loop {
+            match self.tell_leader(request.clone()).await {
+                Ok(number) => return Some(number),
+                Err(status) if Instant::now() >= until => {
+                    tracing::warn!("failed to write to the audit trail: {}", status.message());
+                    return None;
+                }
+                Err(_) => sleep(PAUSE).await,
+            }
+        }
+    }
+
+    /// Sends a record to the leader, which may be this replica.
+    async fn tell_leader(&self, request: RecordRequest) -> Result<u64, Status> {
+        let coordinator = self.coordinator()?;
+        if coordinator.is_leading() {
+            return self.take_record(request).await;
+        }
+        let no_leader = || Status::unavailable("no leader is known");
+        let (leader, _) = coordinator.consensus().leader().ok_or_else(no_leader)?;
+        self.link_to(leader)?.record(request, CALL_TIMEOUT).await
+    }
+
+    /// Records an action or outcome of this replica or another one.
+    pub(crate) async fn take_record(&self, request: RecordRequest) -> Result<u64, Status> {
+        let coordinator = self.coordinator()?;
+        let recorded = if request.outcome.is_empty() {
+            coordinator.record_audit(&request.who, &request.what).await
+        } else {
+            let number = request.number;
+            let ended = coordinator.record_end(number, &request.outcome).await;
+            ended.map(|()| number)
+        };
+        recorded.map_err(|error| error.to_grpc())
+    }
+
+    /// The method of a request and what it is about.
+    fn describe(&self, request: &AuditedRequest<'_>) -> String {
+        let method = request.call.name();
+        let Ok(coordinator) = self.coordinator() else {
+            return format!("{method} {}", action::about(request.message, &|_| None));
+        };
+        if request.message.is::<ReloadConfigRequest>() {
+            return format!("{method} on replica {}", coordinator.consensus().node_id());
+        }
+        let name_of = |id| {
+            let state = coordinator.state();
+            match state.collection(CollectionId(id)) {
+                Some(collection) => Some(collection.name.clone()),
+                None => Some(state.index(id)?.index.as_ref()?.name.clone()),
+            }
+        };
+        let about = action::about(request.message, &name_of);
+        format!("{method} {about}").trim().to_owned()
+    }
+}
+
+/// Records the requests that the method table marks as audited.
+pub(crate) struct AuditTrail(pub(crate) Arc<Host>);
+
+impl Auditor for AuditTrail {
+    fn begin(
+        &self,
+        request: &AuditedRequest<'_>,
+    ) -> BoxFuture<'static, Result<RecordOutcome, Status>> {
+        let host = self.0.clone();
+        let caller = host.who_am_i(request.extensions, request.headers);
+        let is_program = is_from_milvus(request.headers) || caller.role != Role::Operator.name();
+        let is_skipped = request.call.is_routine_for_programs && is_program;
+        let what = (!is_skipped).then(|| host.describe(request));
+        // Before it, there is no log that could hold the trail.
+        let is_init = request.message.is::<InitRequest>();
+        let duty = match request.call.answered_by {
+            AnsweredBy::Receiver => Duty::Own,
+            AnsweredBy::Leader | AnsweredBy::AnyReplica => Duty::Leader,
+        };
+        Box::pin(async move {
+            let record_outcome: RecordOutcome = match what {
+                None => Box::new(|_| async {}.boxed()),
+                Some(what) if is_init => {
+                    Box::new(move |response: Result<&dyn Any, &Status>| match response {
+                        Ok(_) => host.record_formed(caller.name, what).boxed(),
+                        Err(_) => async {}.boxed(),
+                    })
+                }
+                Some(what) => {
+                    let recorded = host.record(duty, &caller.name, &what).await?;
+                    Box::new(|response| recorded.end(action::outcome(response)).boxed())
+                }
+            };
+            Ok(record_outcome)
+        })
+    }
+}

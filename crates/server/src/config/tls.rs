@@ -1,0 +1,162 @@
+//! TLS for this replica's ports and outgoing connections, built from the configured files.
+
+use std::path::Path;
+use std::time::Duration;
+
+use quorate_rpc::channel::ChannelOptions;
+use quorate_rpc::tls::{TlsCredentials, TlsError};
+use quorate_rpc::{ServerTls, with_causes};
+
+use crate::ServerError;
+use crate::config::Config;
+
+/// TLS of the ports and connections of this replica.
+pub(crate) struct PortSecurity {
+    /// The peers' port; none: without TLS.
+    pub(crate) peer_port: Option<ServerTls>,
+    /// The clients' port; none: without TLS.
+    pub(crate) client_port: Option<ServerTls>,
+    /// Connections to the peers' port of other replicas.
+    pub(crate) peers: ChannelOptions,
+    /// Connections to data nodes, and to the client port of a leader below feature level 7.
+    pub(crate) clients: ChannelOptions,
+}
+
+impl PortSecurity {
+    /// The same as [`read`](Self::read), with a warning in the log where there is no TLS.
+    ///
+    /// # Errors
+    /// Those of `read`.
+    pub(crate) fn load(config: &Config) -> Result<Self, ServerError> {
+        if config.peer_insecure {
+            tracing::warn!(
+                "TLS between replicas is disabled (quorate.peer.insecure): any host that can reach the peer port \
+                 can act as a replica"
+            );
+        }
+        Self::read(config)
+    }
+
+    /// # Errors
+    /// TLS between replicas is neither set up nor switched off, or a file can't be used.
+    pub(crate) fn read(config: &Config) -> Result<Self, ServerError> {
+        let peer = &config.peer_tls;
+        let client = &config.client_tls;
+        let in_section = |section: &'static str| {
+            move |error: TlsError| {
+                ServerError::Security(format!("{section}: {}", with_causes(&error)))
+            }
+        };
+        let (peer_port, peer_calls) = if config.peer_insecure {
+            (None, None)
+        } else if peer.cert.is_none() || peer.ca.is_none() {
+            return Err(ServerError::Security(
+                "replicas require TLS: set quorate.peer.tls.cert, quorate.peer.tls.key and quorate.peer.tls.ca; \
+                 `quorate certs` generates the files. On a trusted network, set quorate.peer.insecure: true instead"
+                    .to_owned(),
+            ));
+        } else {
+            let port = match config.peer_common_names.is_empty() {
+                true => ServerTls::for_peers(peer),
+                false => ServerTls::for_peers_by_host(peer, &config.peer_common_names),
+            };
+            let port = port.map_err(in_section("quorate.peer.tls"))?;
+            let calls = port.client_tls();
+            (Some(port), Some(calls))
+        };
+        let section = "quorate.client.tls";
+        let (client_port, client_calls) = if let Some(cert) = &client.cert {
+            let mut authorities: Vec<&Path> = [&client.ca, &peer.ca, &config.client_server_ca]
+                .into_iter()
+                .filter_map(|path| path.as_deref())
+                .collect();
+            if authorities.is_empty() {
+                authorities.push(cert);
+            }
+            // With roles, a caller can show a token instead of a certificate. One that shows neither has no role.
+            let port = ServerTls::for_clients(client, &authorities, config.access.enabled);
+            let port = port.map_err(in_section(section))?;
+            let calls = port.client_tls();
+            (Some(port), Some(calls))
+        } else {
+            (None, None)
+        };
+        let options = |tls| ChannelOptions {
+            tls,
+            // One lost SYN is retransmitted after a second.
+            connect_timeout: Duration::from_secs(2),
+            ..ChannelOptions::default()
+        };
+        Ok(Self {
+            peer_port,
+            client_port,
+            peers: options(peer_calls),
+            clients: options(client_calls),
+        })
+    }
+
+    /// The credentials of the ports that have TLS.
+    pub(crate) fn credentials(&self) -> Vec<TlsCredentials> {
+        let ports = [&self.peer_port, &self.client_port];
+        let ports = ports.into_iter().flatten();
+        ports.map(|port| port.credentials().clone()).collect()
+    }
+
+    /// Problems with certificates, present ones and those to come, for people.
+    pub(crate) fn warnings(&self) -> Vec<String> {
+        let mut warnings: Vec<_> = self
+            .credentials()
+            .iter()
+            .flat_map(TlsCredentials::warnings)
+            .collect();
+        // Both ports may have the same certificate.
+        warnings.sort();
+        warnings.dedup();
+        warnings
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use quorate_rpc::TlsFiles;
+
+    use super::*;
+
+    fn refusal(config: &Config) -> String {
+        match PortSecurity::load(config) {
+            Ok(_) => panic!("it was accepted"),
+            Err(error) => error.to_string(),
+        }
+    }
+
+    #[test]
+    fn without_certificates_a_replica_says_what_to_do() {
+        let mut config = Config::default();
+        let text = refusal(&config);
+        assert!(
+            text.contains("quorate certs") && text.contains("quorate.peer.insecure"),
+            "{text}"
+        );
+        config.peer_insecure = true;
+        assert!(PortSecurity::load(&config).unwrap().peer_port.is_none());
+    }
+
+    #[test]
+    fn a_missing_file_is_named_with_its_section() {
+        let file = |name: &str| Some(Path::new("/nowhere").join(name));
+        let config = Config {
+            peer_tls: TlsFiles {
+                cert: file("cert.pem"),
+                key: file("key.pem"),
+                ca: file("ca.pem"),
+            },
+            ..Config::default()
+        };
+        let text = refusal(&config);
+        assert!(
+            text.contains("quorate.peer.tls") && text.contains("/nowhere/cert.pem"),
+            "{text}"
+        );
+    }
+}

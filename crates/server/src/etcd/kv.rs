@@ -1,0 +1,361 @@
+//! The etcd gRPC services. [`EtcdServer`](quorate_etcd_server::EtcdServer) executes the requests; this module adds
+//! response headers and makes reads wait for the Raft log to be applied.
+
+use futures::stream::BoxStream;
+use futures::{FutureExt, Stream, StreamExt};
+use prost::Message;
+use quorate_coord::service::trail_text;
+use quorate_etcd::api::request_op::Request as Operation;
+use quorate_etcd::api::{self, ResponseHeader};
+use quorate_etcd::{KeyBounds, NamesKeys, ReturnsKeys};
+use quorate_etcd_server::{EtcdResult, LeaseHolder, WatchAnswers, first_written};
+use quorate_rpc::proto::etcd::kv_server::Kv;
+use quorate_rpc::proto::etcd::lease_server::Lease;
+use quorate_rpc::proto::etcd::watch_server::Watch;
+use quorate_rpc::tls::Caller;
+use quorate_rpc::{CallMemory, WatchShare};
+use tonic::{Request, Response, Status, Streaming};
+
+use crate::grpc::{Answer, Services};
+
+/// Leases of one stream that are renewed at a time. Clients expect the answers in their order.
+const RENEWED_MAX: usize = 16;
+
+/// An answer with a header.
+pub(super) trait Headed {
+    fn header(&mut self) -> &mut Option<ResponseHeader>;
+}
+
+macro_rules! headed {
+    ($($answer:ident),* $(,)?) => {
+        $(impl Headed for api::$answer {
+            fn header(&mut self) -> &mut Option<ResponseHeader> {
+                &mut self.header
+            }
+        })*
+    };
+}
+
+headed! {
+    RangeResponse,
+    PutResponse,
+    DeleteRangeResponse,
+    TxnResponse,
+    CompactionResponse,
+    LeaseGrantResponse,
+    LeaseRevokeResponse,
+    LeaseTimeToLiveResponse,
+    LeaseLeasesResponse,
+}
+
+impl Services {
+    /// Who asks for a change that may delete many keys. Events tell it; for other changes nobody asks.
+    fn deleter<R>(&self, request: &Request<R>, may_delete_many: bool) -> String {
+        if !may_delete_many {
+            return String::new();
+        }
+        let headers = request.metadata().as_ref();
+        trail_text(&self.host.caller_name(request.extensions(), headers))
+    }
+
+    /// The name of a request's client in `quorate keys`.
+    pub(super) fn client_of<R>(&self, request: &Request<R>) -> String {
+        self.host
+            .caller_name(request.extensions(), request.metadata().as_ref())
+    }
+
+    /// Counts a request that writes this key.
+    fn count_write<R: Message>(
+        &self,
+        request: &Request<R>,
+        key: Option<&[u8]>,
+    ) -> Result<(), Status> {
+        let describe = || {
+            Some((
+                self.client_of(request),
+                key?,
+                request.get_ref().encoded_len(),
+            ))
+        };
+        self.host
+            .coordinator()?
+            .etcd()
+            .activity()
+            .count_write(describe);
+        Ok(())
+    }
+
+    /// Completes the header of the etcd server's answer, which has only the revision.
+    pub(super) fn answered<T: Headed>(&self, answer: EtcdResult<T>) -> Answer<T> {
+        let mut answer = answer.map_err(|error| error.to_grpc())?;
+        let header = answer.header();
+        let revision = header.as_ref().map_or(0, |header| header.revision);
+        *header = Some(self.host.etcd_header(revision));
+        Ok(Response::new(answer))
+    }
+
+    /// Counts the response to a write towards the memory of calls before the write is applied: afterwards it cannot be
+    /// rejected.
+    fn reserve_response<R: ReturnsKeys + NamesKeys>(
+        &self,
+        request: &Request<R>,
+    ) -> Result<(), Status> {
+        // Small calls have none; they come here only if their responses are small.
+        let Some(memory) = request.extensions().get::<CallMemory>() else {
+            return Ok(());
+        };
+        // The error must not reveal the sizes of other clients' keys.
+        self.check_keys(request)?;
+        let bytes = self
+            .host
+            .coordinator()?
+            .etcd()
+            .response_bytes(request.get_ref());
+        match bytes.map_err(|error| error.to_grpc())? {
+            0 => Ok(()),
+            bytes => memory.reserve(bytes),
+        }
+    }
+
+    /// Renews the lease that one keep-alive message names.
+    async fn kept_alive(
+        &self,
+        request: Result<api::LeaseKeepAliveRequest, Status>,
+        bounds: &KeyBounds,
+        client: LeaseHolder,
+    ) -> Result<api::LeaseKeepAliveResponse, Status> {
+        let request = request?;
+        self.check_within(bounds, &request)?;
+        let id = request.id;
+        // Its revision is none that came after the renewal.
+        let header = Some(self.header()?);
+        let ttl = self.host.renew_lease(id).await?;
+        if ttl > 0 {
+            self.host
+                .coordinator()?
+                .etcd()
+                .activity()
+                .note_lease(id, client);
+        }
+        Ok(api::LeaseKeepAliveResponse { header, id, ttl })
+    }
+
+    /// Serves a stream of watches. Those of keys beyond the `bounds` are refused.
+    pub(super) fn watched(
+        &self,
+        requests: impl Stream<Item = Result<api::WatchRequest, Status>> + Send + 'static,
+        bounds: KeyBounds,
+        share: WatchShare,
+        client: String,
+    ) -> Result<WatchAnswers, Status> {
+        let host = self.host.clone();
+        let requests = requests.then(move |request| {
+            let host = host.clone();
+            async move { host.wait_own_writes().await.and(request) }
+        });
+        let (reader, told) = (self.host.clone(), self.host.clone());
+        let caught_up = move || {
+            let reader = reader.clone();
+            async move { reader.catch_up().await }.boxed()
+        };
+        let header = move |revision| told.etcd_header(revision);
+        let coordinator = self.host.coordinator()?;
+        Ok(coordinator
+            .etcd()
+            .watch(requests, caught_up, header, bounds, share, client))
+    }
+
+    /// The header of an answer that holds no keys.
+    pub(super) fn header(&self) -> Result<ResponseHeader, Status> {
+        let head = self.host.coordinator()?.etcd().head();
+        let head = head.map_err(|error| error.to_grpc())?;
+        Ok(self.host.etcd_header(head.revision))
+    }
+}
+
+/// The watch memory of the connection that a request came over.
+pub(super) fn watch_share<R>(request: &Request<R>) -> WatchShare {
+    let caller = request.extensions().get::<Caller>();
+    caller.map_or_else(WatchShare::default, |caller| caller.line.watch_share())
+}
+
+/// Whether a transaction may delete ranges of keys.
+pub(super) fn deletes_ranges(txn: &api::TxnRequest) -> bool {
+    let mut operations = txn.success.iter().chain(&txn.failure);
+    operations.any(|operation| match &operation.request {
+        Some(Operation::RequestDeleteRange(delete)) => !delete.range_end.is_empty(),
+        Some(Operation::RequestTxn(txn)) => deletes_ranges(txn),
+        _ => false,
+    })
+}
+
+/// A method that the etcd server answers, if the caller may use the keys that it names.
+macro_rules! asked {
+    ($self:ident, $request:ident, $method:ident $(, $who:expr)?) => {{
+        $self.check_keys(&$request)?;
+        let coordinator = $self.host.coordinator()?;
+        let answer = coordinator.etcd().$method($($who,)? $request.into_inner()).await;
+        $self.answered(answer)
+    }};
+}
+
+impl Services {
+    /// Reads keys as they are applied here.
+    pub(super) async fn found(
+        &self,
+        request: Request<api::RangeRequest>,
+    ) -> Answer<api::RangeResponse> {
+        asked!(self, request, range)
+    }
+
+    pub(super) async fn run_put(
+        &self,
+        request: Request<api::PutRequest>,
+    ) -> Answer<api::PutResponse> {
+        self.reserve_response(&request)?;
+        asked!(self, request, put)
+    }
+
+    pub(super) async fn run_delete_range(
+        &self,
+        request: Request<api::DeleteRangeRequest>,
+    ) -> Answer<api::DeleteRangeResponse> {
+        let who = self.deleter(&request, !request.get_ref().range_end.is_empty());
+        self.reserve_response(&request)?;
+        asked!(self, request, delete_range, &who)
+    }
+
+    pub(super) async fn run_txn(
+        &self,
+        request: Request<api::TxnRequest>,
+    ) -> Answer<api::TxnResponse> {
+        let who = self.deleter(&request, deletes_ranges(request.get_ref()));
+        self.reserve_response(&request)?;
+        asked!(self, request, txn, &who)
+    }
+}
+
+#[tonic::async_trait]
+impl Kv for Services {
+    async fn range(&self, request: Request<api::RangeRequest>) -> Answer<api::RangeResponse> {
+        match request.get_ref().serializable {
+            true => self.host.wait_own_writes().await?,
+            false => self.host.catch_up().await?,
+        }
+        self.found(request).await
+    }
+
+    async fn put(&self, request: Request<api::PutRequest>) -> Answer<api::PutResponse> {
+        self.count_write(&request, Some(&request.get_ref().key))?;
+        self.run_put(request).await
+    }
+
+    async fn delete_range(
+        &self,
+        request: Request<api::DeleteRangeRequest>,
+    ) -> Answer<api::DeleteRangeResponse> {
+        self.count_write(&request, Some(&request.get_ref().key))?;
+        self.run_delete_range(request).await
+    }
+
+    async fn txn(&self, request: Request<api::TxnRequest>) -> Answer<api::TxnResponse> {
+        self.count_write(&request, first_written(request.get_ref()))?;
+        self.run_txn(request).await
+    }
+
+    async fn compact(
+        &self,
+        request: Request<api::CompactionRequest>,
+    ) -> Answer<api::CompactionResponse> {
+        asked!(self, request, compact)
+    }
+}
+
+#[tonic::async_trait]
+impl Watch for Services {
+    type WatchStream = WatchAnswers;
+
+    async fn watch(
+        &self,
+        request: Request<Streaming<api::WatchRequest>>,
+    ) -> Answer<Self::WatchStream> {
+        let bounds = self.bounds_of(&request)?;
+        let share = watch_share(&request);
+        let client = self.client_of(&request);
+        let answers = self.watched(request.into_inner(), bounds, share, client)?;
+        Ok(Response::new(answers))
+    }
+}
+
+#[tonic::async_trait]
+impl Lease for Services {
+    type LeaseKeepAliveStream = BoxStream<'static, Result<api::LeaseKeepAliveResponse, Status>>;
+
+    async fn lease_grant(
+        &self,
+        request: Request<api::LeaseGrantRequest>,
+    ) -> Answer<api::LeaseGrantResponse> {
+        // A follower may have forwarded this request, so its connection says nothing about the client.
+        let client = LeaseHolder {
+            name: self.client_of(&request).into(),
+            direct_ip: None,
+        };
+        let granted = asked!(self, request, lease_grant)?;
+        let coordinator = self.host.coordinator()?;
+        coordinator
+            .etcd()
+            .activity()
+            .note_lease(granted.get_ref().id, client);
+        Ok(granted)
+    }
+
+    async fn lease_revoke(
+        &self,
+        request: Request<api::LeaseRevokeRequest>,
+    ) -> Answer<api::LeaseRevokeResponse> {
+        asked!(self, request, lease_revoke)
+    }
+
+    async fn lease_keep_alive(
+        &self,
+        request: Request<Streaming<api::LeaseKeepAliveRequest>>,
+    ) -> Answer<Self::LeaseKeepAliveStream> {
+        let services = self.clone();
+        let bounds = self.bounds_of(&request)?;
+        let direct = request
+            .extensions()
+            .get::<Caller>()
+            .filter(|caller| !caller.line.is_from_sidecar());
+        let client = LeaseHolder {
+            name: self.client_of(&request).into(),
+            direct_ip: direct.and_then(|caller| Some(caller.address?.ip().to_canonical())),
+        };
+        let answers = request.into_inner().map(move |request| {
+            let (services, bounds, client) = (services.clone(), bounds.clone(), client.clone());
+            async move { services.kept_alive(request, &bounds, client).await }
+        });
+        Ok(Response::new(answers.buffered(RENEWED_MAX).boxed()))
+    }
+
+    async fn lease_time_to_live(
+        &self,
+        request: Request<api::LeaseTimeToLiveRequest>,
+    ) -> Answer<api::LeaseTimeToLiveResponse> {
+        asked!(self, request, lease_time_to_live)
+    }
+
+    async fn lease_leases(
+        &self,
+        _: Request<api::LeaseLeasesRequest>,
+    ) -> Answer<api::LeaseLeasesResponse> {
+        let leases = self.host.coordinator()?.etcd().lease_leases().await;
+        self.answered(leases)
+    }
+}
+
+/// Refuses what Quorate does in another way.
+pub(super) fn unserved<T>(instead: &str) -> Answer<T> {
+    Err(Status::unimplemented(format!(
+        "not supported through the etcd API: {instead}"
+    )))
+}

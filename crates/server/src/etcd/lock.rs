@@ -1,0 +1,75 @@
+//! The etcd Lock service, and the code that it shares with the Election service.
+
+use bytes::Bytes;
+use quorate_etcd::api::DeleteRangeRequest;
+use quorate_rpc::ForwardLayer;
+use quorate_rpc::proto::etcd::lock::lock_server::Lock;
+use quorate_rpc::proto::etcd::lock::{LockRequest, LockResponse, UnlockRequest, UnlockResponse};
+use tonic::{Code, Request, Response, Status};
+
+use super::kv::watch_share;
+use crate::etcd::{Candidacy, StoreChanges};
+use crate::grpc::{Answer, Services};
+
+/// etcd's services for locks and elections. This replica waits with their callers, and the leader makes their changes.
+#[derive(Clone)]
+pub(crate) struct LockServices {
+    pub(super) services: Services,
+    pub(super) changes: StoreChanges,
+}
+
+impl LockServices {
+    /// `forward` passes changes on to the leader.
+    pub(crate) fn new(services: &Services, forward: &ForwardLayer) -> Self {
+        Self {
+            services: services.clone(),
+            changes: StoreChanges::new(services.host.clone(), services, forward),
+        }
+    }
+}
+
+/// A refusal as etcd sends it: these services are clients of its store, and lose the codes of what that refuses.
+pub(super) fn uncoded(refusal: Status) -> Status {
+    match refusal.code() {
+        Code::InvalidArgument | Code::NotFound | Code::FailedPrecondition | Code::OutOfRange => {
+            Status::unknown(refusal.message())
+        }
+        _ => refusal,
+    }
+}
+
+#[tonic::async_trait]
+impl Lock for LockServices {
+    async fn lock(&self, request: Request<LockRequest>) -> Answer<LockResponse> {
+        self.services.check_keys(&request)?;
+        let (changes, share) = (self.changes.of(&request), watch_share(&request));
+        let LockRequest { name, lease } = request.into_inner();
+        let candidacy = Candidacy {
+            host: self.services.host.clone(),
+            changes,
+            share,
+            name,
+            lease,
+            value: Bytes::new(),
+            lost: "mutex: session is expired",
+        };
+        let turn = candidacy.turn().await.map_err(uncoded)?;
+        Ok(Response::new(LockResponse {
+            header: Some(self.services.host.etcd_header(turn.revision)),
+            key: turn.candidate.key,
+        }))
+    }
+
+    async fn unlock(&self, request: Request<UnlockRequest>) -> Answer<UnlockResponse> {
+        self.services.check_keys(&request)?;
+        let delete = DeleteRangeRequest {
+            key: request.into_inner().key,
+            ..DeleteRangeRequest::default()
+        };
+        let coordinator = self.services.host.coordinator()?;
+        let deleted = coordinator.etcd().delete_range("", delete).await;
+        let deleted = self.services.answered(deleted).map_err(uncoded)?;
+        let header = deleted.into_inner().header;
+        Ok(Response::new(UnlockResponse { header }))
+    }
+}

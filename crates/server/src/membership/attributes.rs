@@ -1,0 +1,95 @@
+//! Keeps the members' names and client URLs in the log. Each member reports its own on every peer connection, and the
+//! leader records what has changed, so every replica can list a member that is down.
+
+use std::convert::Infallible;
+use std::time::Duration;
+
+use quorate_meta::feature::MEMBER_ATTRIBUTES;
+use quorate_meta::pb::{MemberAttributes, MembersRow};
+use quorate_raft_store::MemberId;
+use quorate_rpc::proto::quorate::peer;
+use tonic::Status;
+
+use super::changes;
+use crate::replica::Replica;
+use crate::replica::host::Host;
+
+const INTERVAL: Duration = Duration::from_millis(100);
+
+impl Host {
+    /// What a member reports about itself now; `None` if it is not connected, or runs an earlier release.
+    fn reported_by(&self, replica: &Replica, member: MemberId) -> Option<peer::MemberAttributes> {
+        if member == replica.identity().node_id {
+            return Some(self.config().attributes());
+        }
+        let peer = replica.links().peer(member)?;
+        peer.link().ok()?;
+        peer.hello()?.attributes.clone()
+    }
+
+    /// A member's name and etcd URL: as it reports them, or else as the log has them.
+    pub(crate) fn attributes_of(&self, member: MemberId) -> Option<MemberAttributes> {
+        let replica = self.replica()?;
+        let of = |name, etcd_url| MemberAttributes {
+            node_id: member.0,
+            name,
+            etcd_url,
+        };
+        if let Some(reported) = self.reported_by(&replica, member) {
+            return Some(of(reported.name, reported.etcd_url));
+        }
+        let state = replica.coordinator().state();
+        let logged = state
+            .member_attributes()
+            .iter()
+            .find(|it| it.node_id == member.0)
+            .cloned();
+        drop(state);
+        // Below feature level 7 the log has none.
+        logged.or_else(|| {
+            let health = replica.health().last_response(member)?;
+            let address = Some(&health.etcd_address).filter(|address| !address.is_empty());
+            let url = address.map(|address| self.config().etcd_url(address));
+            Some(of(health.name.clone(), url.unwrap_or_default()))
+        })
+    }
+}
+
+/// Records changed attributes while this replica leads.
+pub(crate) async fn publish(host: &Host, replica: &Replica) -> Infallible {
+    loop {
+        if replica.coordinator().is_leading()
+            && let Err(status) = publish_changes(host, replica).await
+        {
+            tracing::debug!(%status, "failed to publish the members' attributes; will retry");
+        }
+        tokio::time::sleep(INTERVAL).await;
+    }
+}
+
+async fn publish_changes(host: &Host, replica: &Replica) -> Result<(), Status> {
+    let coordinator = replica.coordinator();
+    let listed = coordinator.consensus().members();
+    for (id, member) in &listed {
+        let reported = host
+            .reported_by(replica, *id)
+            .unwrap_or_default()
+            .client_address;
+        if !reported.is_empty() && reported != member.client_addr {
+            changes::set_client_address(host, *id, reported).await?;
+        }
+    }
+    let members: Vec<_> = listed
+        .iter()
+        .filter_map(|(id, _)| host.attributes_of(*id))
+        .collect();
+    let is_due = {
+        let state = coordinator.state();
+        state.feature_level() >= MEMBER_ATTRIBUTES && state.member_attributes() != members
+    };
+    if is_due {
+        let published = coordinator.publish_members(MembersRow { members }).await;
+        published.map_err(|error| error.to_grpc())?;
+    }
+    Ok(())
+}

@@ -1,0 +1,60 @@
+//! Collects what the etcd clients of all replicas do.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use futures::future::join_all;
+use quorate_etcd::inspect::lease_text;
+use quorate_rpc::proto::quorate::peer::{ActivityRequest, ActivityResponse, LeaseClient};
+use tonic::Status;
+
+use crate::replica::host::Host;
+
+/// How long another replica may take to report its activity.
+const PEER_TIMEOUT: Duration = Duration::from_secs(2);
+
+impl Host {
+    /// The responses of all replicas, and the replicas that sent none.
+    pub(crate) async fn gather_activity(
+        &self,
+        request: ActivityRequest,
+    ) -> Result<(Vec<ActivityResponse>, Vec<u64>), Status> {
+        let coordinator = self.coordinator()?;
+        let consensus = coordinator.consensus();
+        let ask = async |id| {
+            self.link_to(id)?
+                .activity(request.clone(), PEER_TIMEOUT)
+                .await
+        };
+        let members = consensus.other_members().into_iter();
+        let asked = members.map(async |(id, _)| (id.0, ask(id).await));
+        let (mut responses, mut missing) = (Vec::new(), Vec::new());
+        for (id, response) in join_all(asked).await {
+            match response {
+                Ok(response) => responses.push(response),
+                Err(_) => missing.push(id),
+            }
+        }
+        responses.push(coordinator.etcd().own_activity(&request));
+        Ok((responses, missing))
+    }
+
+    /// The client that last used each of these leases on any replica, by the lease's ID in hexadecimal.
+    pub(crate) async fn lease_clients(
+        &self,
+        lease_ids: Vec<i64>,
+    ) -> Result<BTreeMap<String, LeaseClient>, Status> {
+        let request = ActivityRequest {
+            lease_ids,
+            ..ActivityRequest::default()
+        };
+        let (responses, _) = self.gather_activity(request).await?;
+        let known = responses.into_iter().flat_map(|it| it.lease_clients);
+        let mut known: Vec<LeaseClient> = known.collect();
+        known.sort_by_key(|it| it.age_ms);
+        let oldest_first = known.into_iter().rev();
+        Ok(oldest_first
+            .map(|it| (lease_text(it.lease_id), it))
+            .collect())
+    }
+}

@@ -1,0 +1,198 @@
+//! The status of every replica as seen from this one, and whether each can be stopped without blocking writes. It uses
+//! the health that replicas exchange once a second, so a request causes no extra load on them.
+
+use quorate_raft_store::MemberId;
+use quorate_rpc::proto::quorate::admin::{ListReplicasResponse, ReplicaState};
+use quorate_rpc::proto::quorate::peer::HealthResponse;
+
+use crate::replica::host::Host;
+
+/// A replica that lacks more log entries than this may take seconds until it can confirm a write.
+const LAG_MAX: u64 = 10_000;
+
+/// Why writes should not depend on a replica at the moment; none if they can.
+fn weakness(state: &ReplicaState, disk_low: bool) -> Option<String> {
+    let node = state.node_id;
+    if !state.answers {
+        Some(format!("replica {node} is not responding"))
+    } else if !matches!(&*state.health, "" | "ready") {
+        Some(format!("replica {node} is not ready ({})", state.health))
+    } else if disk_low {
+        Some(format!("the disk of replica {node} is nearly full"))
+    } else if state.lag > LAG_MAX {
+        let lag = state.lag;
+        Some(format!("replica {node} is {lag} log entries behind"))
+    } else {
+        None
+    }
+}
+
+/// Whether a replica can be stopped, and why. `weak` has the weakness of each voter.
+fn may_stop(node: u64, weak: &[(u64, Option<String>)]) -> (bool, String) {
+    let quorum = weak.len() / 2 + 1;
+    if weak.iter().all(|(voter, _)| *voter != node) {
+        return (true, "it is not a voter".to_owned());
+    }
+    if weak.len() == 1 {
+        let reason = "it is the only voter: the cluster is unavailable while it is down";
+        return (false, reason.to_owned());
+    }
+    let others = weak.iter().filter(|(voter, _)| *voter != node);
+    let problems: Vec<&str> = others
+        .clone()
+        .filter_map(|(_, weakness)| weakness.as_deref())
+        .collect();
+    let left = others.count() - problems.len();
+    let voters = weak.len();
+    let reason =
+        format!("without it, {left} of {voters} voters are healthy and a quorum needs {quorum}");
+    let reason = match problems.is_empty() {
+        true => reason,
+        false => format!("{reason}: {}", problems.join(", ")),
+    };
+    (left >= quorum, reason)
+}
+
+/// What another replica has said last.
+fn other(answer: &HealthResponse, applied: u64) -> ReplicaState {
+    let alarms = answer.alarms.iter();
+    ReplicaState {
+        answers: true,
+        etcd_address: answer.etcd_address.clone(),
+        role: answer.role.clone(),
+        leading: answer.leading,
+        release: answer.release.clone(),
+        applied_index: answer.applied_index,
+        lag: match answer.applied_index {
+            // An earlier release does not say it.
+            0 => 0,
+            own => applied.saturating_sub(own),
+        },
+        health: answer.health.clone(),
+        health_reason: answer.health_reason.clone(),
+        alarms: alarms
+            .map(|alarm| format!("{}: {}", alarm.name, alarm.text))
+            .collect(),
+        disk_free_bytes: answer.disk_free_bytes,
+        memory_bytes: answer.memory_bytes,
+        ..Default::default()
+    }
+}
+
+/// This replica. `ahead` is the last log entry that any other has applied.
+fn own(host: &Host, ahead: u64) -> ReplicaState {
+    let status = host.status();
+    ReplicaState {
+        answers: true,
+        etcd_address: status.etcd_address,
+        role: status.role,
+        leading: status.leading,
+        release: status.version,
+        applied_index: status.applied_index,
+        lag: ahead.saturating_sub(status.applied_index),
+        health: status.health,
+        health_reason: status.health_reason,
+        alarms: status.alarms,
+        disk_free_bytes: status.disk_free_bytes,
+        memory_bytes: host.history().latest().memory_bytes,
+        ..Default::default()
+    }
+}
+
+/// The answer to ListReplicas. There are none before this replica belongs to a cluster.
+pub(crate) fn list(host: &Host) -> ListReplicasResponse {
+    let Some(replica) = host.replica() else {
+        return ListReplicasResponse::default();
+    };
+    let consensus = replica.coordinator().consensus();
+    let own_id = consensus.node_id();
+    let told = replica.health().told();
+    let ahead = told.values().map(|(_, answer)| answer.applied_index).max();
+    let state_of = |id: MemberId| -> (ReplicaState, bool) {
+        if id == own_id {
+            let disk_low = !replica.health().has_room();
+            return (own(host, ahead.unwrap_or(0)), disk_low);
+        }
+        let heard = told.get(&id);
+        match heard.filter(|_| !replica.health().is_silent(id)) {
+            Some((applied, answer)) => (other(answer, *applied), answer.disk_low),
+            None => (ReplicaState::default(), false),
+        }
+    };
+    let (mut replicas, mut weak) = (Vec::new(), Vec::new());
+    for (id, member, voter) in consensus.status().members {
+        let (state, disk_low) = state_of(id);
+        let state = ReplicaState {
+            node_id: id.0,
+            peer_address: member.peer_addr,
+            client_address: member.client_addr,
+            voter,
+            ..state
+        };
+        if voter {
+            weak.push((id.0, weakness(&state, disk_low)));
+        }
+        replicas.push(state);
+    }
+    for state in &mut replicas {
+        (state.may_stop, state.may_stop_reason) = may_stop(state.node_id, &weak);
+    }
+    ListReplicasResponse { replicas }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn well(node_id: u64) -> ReplicaState {
+        ReplicaState {
+            node_id,
+            answers: true,
+            health: "ready".to_owned(),
+            ..Default::default()
+        }
+    }
+
+    /// Whether each of these voters may stop.
+    fn may_stop_of(voters: &[ReplicaState]) -> Vec<bool> {
+        let weak: Vec<_> = voters
+            .iter()
+            .map(|state| (state.node_id, weakness(state, false)))
+            .collect();
+        let each = voters.iter();
+        each.map(|state| may_stop(state.node_id, &weak).0).collect()
+    }
+
+    #[test]
+    fn a_replica_may_stop_while_a_majority_of_the_voters_is_well_without_it() {
+        assert_eq!(may_stop_of(&[1, 2, 3].map(well)), [true; 3]);
+        assert_eq!(may_stop_of(&[1, 2].map(well)), [false; 2]);
+        assert_eq!(may_stop_of(&[well(1)]), [false]);
+        let down = ReplicaState {
+            answers: false,
+            ..well(3)
+        };
+        let behind = ReplicaState {
+            lag: LAG_MAX + 1,
+            ..well(3)
+        };
+        let starting = ReplicaState {
+            health: "catching-up".to_owned(),
+            ..well(3)
+        };
+        for weak in [down, behind, starting] {
+            assert_eq!(may_stop_of(&[well(1), well(2), weak]), [false, false, true]);
+        }
+    }
+
+    #[test]
+    fn the_reason_names_who_is_missing() {
+        let weak = [(1, None), (2, None), (3, weakness(&well(3), true))];
+        let (may_stop, reason) = may_stop(1, &weak);
+        assert!(
+            !may_stop && reason.contains("disk of replica 3"),
+            "{reason}"
+        );
+        assert!(super::may_stop(4, &weak).0, "a learner");
+    }
+}

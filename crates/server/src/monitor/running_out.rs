@@ -1,0 +1,127 @@
+//! Forecasts what will expire or fill up within 30 days. Each replica checks its own disk and certificates and reports
+//! them with its health; the leader adds cluster-wide items.
+
+use std::collections::BTreeSet;
+
+use quorate_coord::service::Deadline;
+use quorate_meta::text::bytes;
+use quorate_rpc::proto::quorate::admin::{ListRunningOutResponse, RunningOut};
+use quorate_rpc::tls::{Certificate, TlsCredentials};
+use tonic::Status;
+
+use crate::replica::Replica;
+use crate::replica::host::Host;
+
+/// What runs out at this replica.
+pub(crate) fn here(host: &Host, replica: &Replica, now_ms: u64) -> Vec<RunningOut> {
+    let node = replica.identity().node_id.0;
+    let credentials = host.security().credentials();
+    let certificates = credentials.iter().flat_map(TlsCredentials::certificates);
+    // Both ports may have the same ones.
+    let mut seen = BTreeSet::new();
+    let certificates = certificates.filter(|it| seen.insert((it.file.clone(), it.name.clone())));
+    let certificates = certificates.filter_map(|it| certificate(&it, node, now_ms));
+    disk(host, replica, now_ms)
+        .into_iter()
+        .chain(certificates)
+        .collect()
+}
+
+fn certificate(certificate: &Certificate, node: u64, now_ms: u64) -> Option<RunningOut> {
+    let deadline = Deadline {
+        at_ms: u64::try_from(certificate.expires)
+            .unwrap_or(0)
+            .saturating_mul(1000),
+        now_ms,
+    };
+    deadline.is_near().then(|| {
+        let expires = match deadline.is_past() {
+            true => "has expired",
+            false => "expires",
+        };
+        let file = certificate.file.display().to_string();
+        let text = format!(
+            "the certificate of {:?} in {file} at replica {node} {expires} {}",
+            certificate.name,
+            deadline.in_words()
+        );
+        deadline.entry("certificate", node, file, text)
+    })
+}
+
+/// The disk of the data folder, once it is nearly full or will be soon.
+fn disk(host: &Host, replica: &Replica, now_ms: u64) -> Option<RunningOut> {
+    let node = replica.identity().node_id.0;
+    let folder = host.data_dir().path().display().to_string();
+    let free = replica.health().free_bytes();
+    if !replica.health().has_room() {
+        let left = bytes(free);
+        let text = format!("the disk of {folder} at replica {node} is nearly full: {left} left");
+        // Nobody knows since when.
+        let at_ms = now_ms.saturating_sub(1);
+        return Some(Deadline { at_ms, now_ms }.entry("disk", node, folder, text));
+    }
+    let spare = free.saturating_sub(host.config().disk.read_only_below);
+    let (lasts_ms, daily) = host.history().disk_lasts(spare)?;
+    let at_ms = now_ms.saturating_add(lasts_ms);
+    let deadline = Deadline { at_ms, now_ms };
+    deadline.is_near().then(|| {
+        let text = format!(
+            "the disk of {folder} at replica {node} will be nearly full {}: {} left, decreasing by {} per day",
+            deadline.in_words(),
+            bytes(free),
+            bytes(daily)
+        );
+        deadline.entry("disk", node, folder, text)
+    })
+}
+
+/// What runs out in the whole cluster, the most urgent first. Only operators are told of tokens.
+///
+/// # Errors
+/// This replica does not lead, or belongs to no cluster.
+pub(crate) async fn list(
+    host: &Host,
+    for_operators: bool,
+) -> Result<ListRunningOutResponse, Status> {
+    let of_cluster = host.coordinator()?.running_out(for_operators).await;
+    let of_cluster = of_cluster.map_err(crate::ports::consistency::stale_read_error);
+    let mut running_out = of_cluster.map_err(|error| error.to_grpc())?;
+    running_out.extend(host.history().latest().running_out.iter().cloned());
+    let told = host.replica().map(|replica| replica.health().told());
+    for (_, answer) in told.unwrap_or_default().into_values() {
+        running_out.extend(answer.running_out.iter().cloned());
+    }
+    running_out.sort_by(|one, other| (one.at_ms, &one.text).cmp(&(other.at_ms, &other.text)));
+    Ok(ListRunningOutResponse { running_out })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_certificate_is_told_from_a_month_before_its_end_on() {
+        let day = 24 * 3600;
+        let told = |expires_day: i64| {
+            let ending = Certificate {
+                file: "host1.pem".into(),
+                name: "host1".to_owned(),
+                expires: expires_day * day,
+            };
+            let told = certificate(&ending, 2, 20_000 * day.unsigned_abs() * 1000);
+            told.map(|it| (it.days_left, it.text))
+        };
+        assert_eq!(told(20_031), None);
+        let (days, text) = told(20_030).unwrap_or_default();
+        assert!(
+            days == 30 && text.ends_with("at replica 2 expires in 30 days"),
+            "{text}"
+        );
+        let (days, text) = told(19_995).unwrap_or_default();
+        assert!(
+            days == -5 && text.ends_with("has expired 5 days ago"),
+            "{text}"
+        );
+    }
+}

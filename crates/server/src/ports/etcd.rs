@@ -1,0 +1,194 @@
+//! The etcd port: only the etcd services, behind the same layers as the client port.
+
+mod admission;
+mod shared;
+
+use std::sync::Arc;
+
+use futures::StreamExt;
+use quorate_etcd_server::{client_status, no_leader};
+use quorate_rpc::channel::{MAX_ENCODE_BYTES, MAX_REQUEST_BYTES, client_port_settings};
+use quorate_rpc::etcd::{ErrorMapper, EtcdLayer, OverloadLayer};
+use quorate_rpc::json::etcd::{EtcdJsonLayer, in_gateway_form};
+use quorate_rpc::proto::etcd::auth_server::AuthServer;
+use quorate_rpc::proto::etcd::cluster_server::ClusterServer;
+use quorate_rpc::proto::etcd::election::election_server::ElectionServer;
+use quorate_rpc::proto::etcd::kv_server::KvServer;
+use quorate_rpc::proto::etcd::lease_server::LeaseServer;
+use quorate_rpc::proto::etcd::lock::lock_server::LockServer;
+use quorate_rpc::proto::etcd::maintenance_server::MaintenanceServer;
+use quorate_rpc::proto::etcd::watch_server::WatchServer;
+use quorate_rpc::tls::{OpenPort, incoming_clients};
+use quorate_rpc::{
+    AdmissionLayer, BudgetLayer, Call, CallBudget, ConnectionSlots, ForwardLayer, StreamLayer,
+    serve_port,
+};
+use quorate_runtime::tasks::run_restarting;
+use tokio::net::TcpListener;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::AbortOnDropHandle;
+use tonic::codec::CompressionEncoding;
+use tonic::service::Routes;
+use tower::ServiceBuilder;
+use tower::util::{MapRequestLayer, MapResponseLayer};
+
+use super::etcd::admission::EtcdAdmission;
+use super::etcd::shared::SharedPort;
+use super::fallback;
+use super::sidecar::SidecarPort;
+use super::{ClientService, taken_over};
+use crate::access::browser::BrowserLayer;
+use crate::access::gate::GateLayer;
+use crate::etcd::fast_path::SmallCalls;
+use crate::etcd::lock::LockServices;
+use crate::etcd::{gateway, note_applied, token_header};
+use crate::grpc::Services;
+use crate::metrics::requests::CountLayer;
+use crate::process::watchdog::Watchdog;
+use crate::replica::host::Host;
+
+/// Maximum of streams on one connection, for watches and for keeping leases alive. Libraries have a single connection
+/// for all of a program.
+pub(crate) const STREAMS_MAX: u32 = 4096;
+/// Maximum of calls on one connection. Further calls wait until others end, so it must be above the number of streams.
+const CALLS_MAX: u32 = 2 * STREAMS_MAX;
+/// Largest answer of a watch: as much as etcd sends. It has all changes of a revision, and a client that can't get them
+/// can't go on.
+const WATCH_BYTES_MAX: usize = (1 << 31) - 1;
+
+/// Longest request for a token in bytes. Whoever reaches the port may send one.
+const AUTH_BYTES_MAX: usize = 16 << 10;
+
+/// What the two ports for clients share.
+#[derive(Clone)]
+pub(crate) struct ClientPorts {
+    pub(crate) places: ConnectionSlots,
+    pub(crate) budget: CallBudget,
+    pub(crate) forward: ForwardLayer,
+    /// None where etcd's clients are not served.
+    pub(crate) watchdog: Option<Arc<Watchdog>>,
+}
+
+/// The errors that etcd's clients get.
+const ERROR_MAPPER: ErrorMapper = ErrorMapper {
+    no_leader,
+    to_etcd_status: client_status,
+};
+
+/// Adds all of etcd's services to those of a port. `forward` is the layer around them.
+pub(crate) fn with_services(routes: Routes, services: &Services, forward: &ForwardLayer) -> Routes {
+    let locks = LockServices::new(services, forward);
+    macro_rules! sized {
+        ($server:ident) => {
+            sized!($server, services)
+        };
+        ($server:ident, $services:ident) => {
+            $server::new($services.clone())
+                .accept_compressed(CompressionEncoding::Gzip)
+                .accept_compressed(CompressionEncoding::Zstd)
+                .max_decoding_message_size(MAX_REQUEST_BYTES)
+                .max_encoding_message_size(MAX_ENCODE_BYTES)
+        };
+    }
+    routes
+        .add_service(sized!(AuthServer).max_decoding_message_size(AUTH_BYTES_MAX))
+        .add_service(sized!(KvServer))
+        .add_service(sized!(WatchServer).max_encoding_message_size(WATCH_BYTES_MAX))
+        .add_service(sized!(LeaseServer))
+        .add_service(sized!(ClusterServer))
+        .add_service(sized!(MaintenanceServer))
+        .add_service(sized!(LockServer, locks))
+        .add_service(sized!(ElectionServer, locks))
+}
+
+/// Serves etcd's clients until `closed`. Returns why it ended.
+pub(crate) async fn serve(
+    host: Arc<Host>,
+    listeners: Vec<TcpListener>,
+    shared: ClientPorts,
+    client_api: ClientService,
+    closed: CancellationToken,
+) -> String {
+    let listeners: Vec<_> = match listeners.into_iter().map(taken_over).collect() {
+        Ok(listeners) => listeners,
+        Err(error) => return format!("cannot serve the etcd port: {error}"),
+    };
+    let door = Arc::new(EtcdAdmission::new(shared.watchdog));
+    let services = Services::new(host.clone());
+    let (_, health) = tonic_health::server::health_reporter();
+    let router = with_services(Routes::new(health), &services, &shared.forward)
+        .into_axum_router()
+        .layer(axum::middleware::from_fn(fallback::grpc_only))
+        .merge(gateway::routes(host.clone()));
+    let is_open = host.config().etcd_insecure;
+    let tls = host.security().client_port.clone().filter(|_| !is_open);
+    let sidecars = Arc::new(SidecarPort {
+        host: host.clone(),
+        is_etcd_port: true,
+    });
+    let accept = |listener| {
+        incoming_clients(
+            listener,
+            tls.clone(),
+            "etcd clients",
+            shared.places.clone(),
+            Some(sidecars.clone()),
+        )
+    };
+    let callers = futures::stream::select_all(listeners.into_iter().map(accept));
+    let admitting = door.clone();
+    let callers = callers.filter_map(move |caller| {
+        let caller = caller.ok().map(|caller| match is_open {
+            true => caller.at_open_port(OpenPort::Etcd),
+            false => caller,
+        });
+        std::future::ready(caller.and_then(|caller| admitting.admit(caller)))
+    });
+    let small = SmallCalls::new(
+        host.clone(),
+        services,
+        shared.forward.clone(),
+        shared.budget.clone(),
+        ERROR_MAPPER,
+    );
+    let mut settings = client_port_settings();
+    settings.calls_max = CALLS_MAX;
+    settings.given_up_max = CALLS_MAX;
+    let service = ServiceBuilder::new()
+        .layer(MapResponseLayer::new(in_gateway_form))
+        .layer(OverloadLayer(ERROR_MAPPER))
+        .layer(AdmissionLayer::new(|_| false))
+        .layer(BrowserLayer(host.clone()))
+        .layer(BudgetLayer(shared.budget))
+        .layer(EtcdJsonLayer::new(host.config().etcd.request_bytes_max))
+        .layer(MapRequestLayer::new(token_header::moved))
+        .layer(StreamLayer {
+            most: STREAMS_MAX as usize,
+            is_stream: |path| Call::to(path).is_open_ended(),
+        })
+        .layer(quorate_rpc::unimplemented_layer(env!("CARGO_PKG_VERSION")))
+        .layer(CountLayer(host.call_counts().clone()))
+        .layer(GateLayer(host.clone()))
+        .layer(EtcdLayer::new(
+            host.clone(),
+            door.availability(),
+            ERROR_MAPPER,
+        ))
+        .layer(MapResponseLayer::new(note_applied(host.clone())))
+        .layer(shared.forward)
+        .service(Routes::from(router).prepare());
+    let service = SharedPort {
+        etcd: service,
+        client_api: host.config().etcd_client_api.then_some(client_api),
+    };
+    let express = Some(small.express());
+    // A task of its own: each answer would wake the whole port otherwise.
+    let answering = async move { run_restarting("etcd-calls", || small.answer()).await };
+    let _answering = AbortOnDropHandle::new(tokio::spawn(answering));
+    let serving = serve_port(callers, service, settings, express, closed.clone());
+    let keeping = run_restarting("etcd-door", || door.follow_readiness(&host, &closed));
+    tokio::select! {
+        () = serving => "the etcd port stopped serving".to_owned(),
+        never = keeping => match never {},
+    }
+}

@@ -1,0 +1,39 @@
+//! Fallback for HTTP requests that match no route on the client and etcd ports. The routes are in `quorate_rpc::json`.
+
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::extract::{Request, State};
+use axum::http::StatusCode;
+use axum::middleware::Next;
+use axum::response::Response;
+use quorate_rpc::refusal::{is_grpc, over_http};
+
+use crate::console::{self, Sender};
+use crate::replica::host::Host;
+
+/// Lets only gRPC calls through to gRPC, which answers 200 to whatever it does not know.
+pub(crate) async fn grpc_only(request: Request, next: Next) -> Response {
+    if is_grpc(request.headers()) {
+        return next.run(request).await;
+    }
+    let problem = format!("there is nothing at {}", request.uri().path());
+    over_http(StatusCode::NOT_FOUND, &problem).map(Body::new)
+}
+
+/// The same where browsers get the console.
+pub(crate) async fn grpc_or_console(
+    State(host): State<Arc<Host>>,
+    request: Request,
+    next: Next,
+) -> Response {
+    if !is_grpc(request.headers()) {
+        let path = request.uri().path();
+        let file = console::answer(Sender::Replica, request.method(), path, request.headers());
+        if let Some(mut file) = file {
+            console::allow_calls(&mut file, &host.console_origins());
+            return file.map(Body::from);
+        }
+    }
+    grpc_only(request, next).await
+}

@@ -1,0 +1,460 @@
+//! The server side of the peer protocol. Every request names its sender, receiver and cluster; a request meant for
+//! another replica or cluster is rejected.
+
+mod port;
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures::stream::BoxStream;
+use futures::{Stream, StreamExt};
+use quorate_meta::feature;
+use quorate_planted::planted;
+use quorate_raft_store::MemberId;
+use quorate_replica::consensus::{AppendRequest, RaftCallError};
+use quorate_replica::links::RepeatedLog;
+use quorate_replica::transport::CallKind;
+use quorate_rpc::peer::{PeerCall, Route};
+use quorate_rpc::proto::quorate::peer::peer_server::Peer;
+use quorate_rpc::proto::quorate::peer::{
+    ActivityRequest, ActivityResponse, Alarm, HealthRequest, HealthResponse, HelloRequest,
+    HelloResponse, JoinRequest, JoinResponse, PeerRequest, PeerResponse, ReadIndexRequest,
+    ReadIndexResponse, RecordRequest, RecordResponse, RenewLeaseRequest, RenewLeaseResponse,
+    SharedSettings, SnapshotPart, SnapshotProgressRequest, SnapshotProgressResponse,
+    StandingRequest, StandingResponse, VerifyBackupRequest, VerifyBackupResponse, WithdrawRequest,
+    WithdrawResponse, snapshot_part::Part,
+};
+use quorate_rpc::tls::Caller;
+use tokio::sync::oneshot;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::AbortOnDropHandle;
+use tonic::{Request, Response, Status, Streaming};
+
+use crate::membership::existing_backup;
+use crate::monitor::backup;
+use crate::replica::Replica;
+use crate::replica::host::Host;
+use crate::replica::leader_requests;
+
+pub(crate) use port::serve;
+
+/// The Peer service.
+struct PeerService {
+    host: Arc<Host>,
+    refusals: Arc<Refusals>,
+    /// Cancelled when the port is to close.
+    closed: CancellationToken,
+}
+
+/// Logs which peers are refused and why, each refusal once in a while.
+#[derive(Default)]
+struct Refusals(RepeatedLog);
+
+impl Refusals {
+    /// `node` is the id that the caller claims; 0 if it gave none.
+    fn note(&self, refusal: &Status, node: u64) {
+        if self.0.is_due(refusal.message()) {
+            tracing::warn!(node, "rejected a peer: {}", refusal.message());
+        }
+    }
+
+    fn check(&self, route: Option<&Route>, replica: &Replica) -> Result<(), Status> {
+        let node = route.map_or(0, |route| route.from);
+        check_route(route, replica).inspect_err(|refusal| self.note(refusal, node))
+    }
+}
+
+impl PeerService {
+    fn new(host: Arc<Host>, closed: CancellationToken) -> Self {
+        Self {
+            host,
+            refusals: Arc::default(),
+            closed,
+        }
+    }
+
+    /// Checks every request first: with TLS, the sender must present a replica's certificate.
+    fn authenticate(&self, caller: Option<&Caller>) -> Result<(), Status> {
+        let names = &self.host.config().peer_common_names;
+        let refusal = match caller {
+            _ if self.host.security().peer_port.is_none() => None,
+            Some(caller) if names.is_empty() => caller.refusal(),
+            Some(caller) if names.iter().any(|name| name == "*" || *name == caller.name) => None,
+            Some(caller) => Some(format!(
+                "the certificate of {caller} is not a replica's: its common name is not in \
+                 quorate.peer.tls.commonNames"
+            )),
+            None => Some("the peer is not authenticated".to_owned()),
+        };
+        let refusal = refusal.map(Status::permission_denied);
+        refusal
+            .inspect(|status| self.refusals.note(status, 0))
+            .map_or(Ok(()), Err)
+    }
+
+    fn admit(&self, route: Option<&Route>) -> Result<Arc<Replica>, Status> {
+        let replica = self.host.replica().ok_or_else(|| {
+            Status::unavailable(
+                "this replica is not in a cluster yet; create one with `quorate init`",
+            )
+        })?;
+        self.refusals.check(route, &replica)?;
+        Ok(replica)
+    }
+}
+
+fn check_route(route: Option<&Route>, replica: &Replica) -> Result<(), Status> {
+    let own = replica.identity();
+    let route = route.ok_or_else(|| Status::permission_denied("the peer request has no route"))?;
+    if planted("cluster-unchecked") {
+        return Ok(());
+    }
+    if route.cluster_id != own.cluster_id {
+        return Err(Status::permission_denied(format!(
+            "this is cluster {}, not {}; check the peer addresses",
+            own.cluster_id, route.cluster_id
+        )));
+    }
+    if route.to != own.node_id.0 {
+        return Err(Status::permission_denied(format!(
+            "this is node {}, not {}; was its data directory replaced?",
+            own.node_id, route.to
+        )));
+    }
+    Ok(())
+}
+
+fn refused(refusal: RaftCallError) -> Status {
+    let text = refusal.to_string();
+    match refusal {
+        RaftCallError::Malformed(_) => Status::invalid_argument(text),
+        RaftCallError::Unavailable(_) => Status::unavailable(text),
+        RaftCallError::Snapshot(_) => Status::data_loss(text),
+    }
+}
+
+fn answer(body: Result<Bytes, RaftCallError>) -> Result<Response<PeerResponse>, Status> {
+    let body = body.map_err(refused)?;
+    Ok(Response::new(PeerResponse { body }))
+}
+
+#[tonic::async_trait]
+impl Peer for PeerService {
+    async fn call(&self, request: Request<PeerRequest>) -> Result<Response<PeerResponse>, Status> {
+        let request = request.into_inner();
+        let replica = self.admit(request.route.as_ref())?;
+        let kind = match request.call() {
+            PeerCall::Vote => CallKind::Vote,
+            PeerCall::PreVote => CallKind::PreVote,
+            PeerCall::TransferLeader => CallKind::TransferLeader,
+            PeerCall::Append | PeerCall::Unspecified => {
+                return Err(Status::invalid_argument("unknown peer request type"));
+            }
+        };
+        let consensus = replica.coordinator().consensus();
+        answer(consensus.answer(kind, &request.body).await)
+    }
+
+    type AppendStream = BoxStream<'static, Result<PeerResponse, Status>>;
+
+    async fn append(
+        &self,
+        request: Request<Streaming<PeerRequest>>,
+    ) -> Result<Response<Self::AppendStream>, Status> {
+        let replica = self
+            .host
+            .replica()
+            .ok_or_else(|| Status::unavailable("this replica is not in a cluster yet"))?;
+        let consensus = replica.coordinator().consensus().clone();
+        let refusals = self.refusals.clone();
+        // The first bad message ends the pipeline, and the sender is told why.
+        let (end, ended) = oneshot::channel();
+        let requests = until_closed(request.into_inner(), self.closed.clone());
+        let requests = requests.scan(Some(end), move |end, message| {
+            let decoded = message.and_then(|message| {
+                refusals.check(message.route.as_ref(), &replica)?;
+                let request = AppendRequest::decode(&message.body).map_err(refused)?;
+                replica.note_leader(request.committed());
+                // Heartbeats need no room.
+                if request.has_entries() && !replica.health().takes_entries() {
+                    return Err(Status::unavailable(
+                        "the disk is full; cannot accept log entries until space is freed",
+                    ));
+                }
+                Ok(request)
+            });
+            let item = match (end.is_some(), decoded) {
+                (false, _) => None,
+                (true, Ok(request)) => Some(request),
+                (true, Err(error)) => {
+                    tracing::debug!(%error, "append pipeline closed");
+                    // The sender may have gone.
+                    let _ = end.take().map(|end| end.send(error));
+                    None
+                }
+            };
+            futures::future::ready(item)
+        });
+        let answers = consensus.append(requests);
+        let answers = answers.map(|body| {
+            let body = body.map_err(refused)?;
+            Ok(PeerResponse { body })
+        });
+        let reason = futures::stream::once(ended)
+            .filter_map(|reason| futures::future::ready(reason.ok().map(Err)));
+        Ok(Response::new(answers.chain(reason).boxed()))
+    }
+
+    async fn install_snapshot(
+        &self,
+        request: Request<Streaming<SnapshotPart>>,
+    ) -> Result<Response<PeerResponse>, Status> {
+        let mut parts = request.into_inner();
+        let Some(Part::Header(header)) = next_part(&mut parts).await? else {
+            return Err(Status::invalid_argument(
+                "a snapshot must start with a header",
+            ));
+        };
+        let replica = self.admit(header.route.as_ref())?;
+        if !replica.health().has_room() {
+            return Err(Status::unavailable(
+                "the disk is nearly full; cannot accept a snapshot until space is freed",
+            ));
+        }
+        let consensus = replica.coordinator().consensus();
+        let taken = consensus.take_snapshot(&header.vote, &header.meta);
+        let mut snapshot = taken.map_err(refused)?;
+        while let Some(part) = next_part(&mut parts).await? {
+            let Part::Chunk(chunk) = part else {
+                return Err(Status::invalid_argument(
+                    "a snapshot must have only one header",
+                ));
+            };
+            snapshot.push(&chunk).map_err(refused)?;
+        }
+        answer(snapshot.install().await)
+    }
+
+    async fn snapshot_progress(
+        &self,
+        request: Request<SnapshotProgressRequest>,
+    ) -> Result<Response<SnapshotProgressResponse>, Status> {
+        let request = request.into_inner();
+        let replica = self.admit(request.route.as_ref())?;
+        let consensus = replica.coordinator().consensus();
+        Ok(Response::new(SnapshotProgressResponse {
+            next_chunk: consensus.snapshot_progress(&request.snapshot_id),
+        }))
+    }
+
+    async fn hello(
+        &self,
+        request: Request<HelloRequest>,
+    ) -> Result<Response<HelloResponse>, Status> {
+        if let Some(route) = &request.get_ref().route {
+            self.admit(Some(route))?;
+        }
+        let identity = self.host.identity();
+        let formed = self.host.is_formed();
+        let backup_obstacle = match request.get_ref().forms_cluster && !formed {
+            true => existing_backup::obstacle(self.host.config()).await,
+            false => None,
+        };
+        Ok(Response::new(HelloResponse {
+            // An id whose cluster was never formed counts as none.
+            cluster_id: identity
+                .as_ref()
+                .filter(|_| formed)
+                .map_or(String::new(), |own| own.cluster_id.clone()),
+            node_id: identity.map_or(0, |own| own.node_id.0),
+            client_address: self.host.config().client_addr(),
+            feature_level: feature::SUPPORTED,
+            initial_cluster: self.host.config().initial_cluster.description(),
+            attributes: Some(self.host.config().attributes()),
+            backup_obstacle: backup_obstacle.unwrap_or_default(),
+        }))
+    }
+
+    async fn join(&self, request: Request<JoinRequest>) -> Result<Response<JoinResponse>, Status> {
+        let request = request.into_inner();
+        if request.cluster_id.is_empty() || request.node_id == 0 {
+            return Err(Status::invalid_argument(
+                "join requires a cluster ID and a node ID",
+            ));
+        }
+        self.host.join(&request).await?;
+        Ok(Response::new(JoinResponse {}))
+    }
+
+    async fn standing(
+        &self,
+        request: Request<StandingRequest>,
+    ) -> Result<Response<StandingResponse>, Status> {
+        let request = request.into_inner();
+        let replica = self.admit(request.route.as_ref())?;
+        let asking = request.route.as_ref().map_or(0, |route| route.from);
+        let position = (request.last_log_term, request.last_log_index);
+        let consensus = replica.coordinator().consensus();
+        let (removed, membership_index) = consensus.removed_since(MemberId(asking), position);
+        Ok(Response::new(StandingResponse {
+            removed,
+            membership_index,
+        }))
+    }
+
+    async fn record(
+        &self,
+        request: Request<RecordRequest>,
+    ) -> Result<Response<RecordResponse>, Status> {
+        let request = request.into_inner();
+        self.admit(request.route.as_ref())?;
+        // It reads the state, which a call may lock for long; Raft's threads must not wait for that.
+        let host = self.host.clone();
+        let recording = async move { host.take_record(request).await };
+        let number = AbortOnDropHandle::new(self.host.calls().spawn(recording))
+            .await
+            .map_err(|error| Status::internal(error.to_string()))??;
+        Ok(Response::new(RecordResponse { number }))
+    }
+
+    async fn read_index(
+        &self,
+        request: Request<ReadIndexRequest>,
+    ) -> Result<Response<ReadIndexResponse>, Status> {
+        let replica = self.admit(request.into_inner().route.as_ref())?;
+        let answer = leader_requests::read_index(replica.coordinator()).await?;
+        Ok(Response::new(answer))
+    }
+
+    async fn renew_lease(
+        &self,
+        request: Request<RenewLeaseRequest>,
+    ) -> Result<Response<RenewLeaseResponse>, Status> {
+        let request = request.into_inner();
+        let replica = self.admit(request.route.as_ref())?;
+        // It may look for the lease on the disk; Raft's threads must not wait for that.
+        let coordinator = replica.coordinator().clone();
+        let id = request.lease_id;
+        let renewing = async move { leader_requests::renew_lease(&coordinator, id).await };
+        let renewed = AbortOnDropHandle::new(self.host.calls().spawn(renewing)).await;
+        let ttl_seconds = renewed.map_err(|error| Status::internal(error.to_string()))??;
+        Ok(Response::new(RenewLeaseResponse { ttl_seconds }))
+    }
+
+    async fn withdraw(
+        &self,
+        request: Request<WithdrawRequest>,
+    ) -> Result<Response<WithdrawResponse>, Status> {
+        let request = request.into_inner();
+        let coordinator = self.admit(request.route.as_ref())?.coordinator().clone();
+        // It reads the state; Raft's threads must not wait for that.
+        let withdrawing = async move { leader_requests::withdraw(&coordinator, request).await };
+        let withdrawn = AbortOnDropHandle::new(self.host.calls().spawn(withdrawing)).await;
+        withdrawn.map_err(|error| Status::internal(error.to_string()))??;
+        Ok(Response::new(WithdrawResponse {}))
+    }
+
+    async fn activity(
+        &self,
+        request: Request<ActivityRequest>,
+    ) -> Result<Response<ActivityResponse>, Status> {
+        let request = request.into_inner();
+        let coordinator = self.admit(request.route.as_ref())?.coordinator().clone();
+        // It goes through all watch streams; Raft's threads must not wait for that.
+        let listing = async move { coordinator.etcd().own_activity(&request) };
+        let listed = AbortOnDropHandle::new(self.host.calls().spawn(listing)).await;
+        Ok(Response::new(
+            listed.map_err(|error| Status::internal(error.to_string()))?,
+        ))
+    }
+
+    async fn verify_backup(
+        &self,
+        request: Request<VerifyBackupRequest>,
+    ) -> Result<Response<VerifyBackupResponse>, Status> {
+        let (host, replica) = (
+            self.host.clone(),
+            self.admit(request.into_inner().route.as_ref())?,
+        );
+        let verifying = async move { backup::verification::run_here(&host, &replica).await };
+        let verifying = AbortOnDropHandle::new(self.host.threads().background.spawn(verifying));
+        let outcome = self.closed.run_until_cancelled(verifying).await;
+        let outcome = outcome.ok_or_else(|| Status::unavailable("this replica is stopping"))?;
+        Ok(Response::new(VerifyBackupResponse {
+            outcome: Some(outcome.map_err(|error| Status::internal(error.to_string()))?),
+        }))
+    }
+
+    async fn health(
+        &self,
+        request: Request<HealthRequest>,
+    ) -> Result<Response<HealthResponse>, Status> {
+        let route = request.into_inner().route;
+        let replica = self.admit(route.as_ref())?;
+        let consensus = replica.coordinator().consensus();
+        let asking = MemberId(route.map_or(0, |route| route.from));
+        let (acknowledged_term, acknowledged_index) = consensus.acknowledged_by(asking);
+        let state = consensus.store();
+        let row_hashes = state.machine().checks().hashes();
+        let told = replica.health().to_response(&state.marks(), &row_hashes);
+        let health = self.host.health();
+        let coordinator = replica.coordinator();
+        // The leader also reports the cluster's alarms, which the others do not know.
+        let own = health.alarms.into_iter();
+        let own = own.filter(|(alarm, _)| coordinator.is_leading() || !alarm.is_of_cluster());
+        let alarms = own.map(|(alarm, text)| Alarm {
+            name: alarm.name().to_owned(),
+            text,
+        });
+        let latest = self.host.history().latest();
+        Ok(Response::new(HealthResponse {
+            role: consensus.status().role.name().to_owned(),
+            leading: coordinator.is_leading(),
+            health: health.condition.name().to_owned(),
+            health_reason: health.reason,
+            applied_index: coordinator.applied_index(),
+            memory_bytes: latest.memory_bytes,
+            measures: latest.measures.clone(),
+            running_out: latest.running_out.clone(),
+            leaderless: !health.has_leader,
+            release: env!("CARGO_PKG_VERSION").to_owned(),
+            alarms: alarms.collect(),
+            etcd_address: self.host.config().etcd_addr().unwrap_or_default(),
+            name: self.host.config().name.clone(),
+            settings: Some(SharedSettings {
+                values: self.host.settings().shared(),
+            }),
+            backup_target: coordinator.backup().settings().store.redacted_url(),
+            acknowledged_term,
+            acknowledged_index,
+            stalled: consensus.leading_term().is_some() && replica.is_stalled(),
+            ..told
+        }))
+    }
+}
+
+/// Passes on a peer's messages, and ends with an error when the port is to close: a leader with nothing to send keeps
+/// its pipeline open, and with it the port.
+fn until_closed<T>(
+    messages: impl Stream<Item = Result<T, Status>>,
+    closed: CancellationToken,
+) -> impl Stream<Item = Result<T, Status>> {
+    let ended = closed.clone().cancelled_owned();
+    let last = futures::stream::once(async move {
+        let stopping = || Err(Status::unavailable("this replica is stopping"));
+        closed.is_cancelled().then(stopping)
+    });
+    messages
+        .take_until(ended)
+        .chain(last.filter_map(futures::future::ready))
+}
+
+async fn next_part(parts: &mut Streaming<SnapshotPart>) -> Result<Option<Part>, Status> {
+    match parts.message().await? {
+        None => Ok(None),
+        Some(SnapshotPart { part: Some(part) }) => Ok(Some(part)),
+        Some(SnapshotPart { part: None }) => {
+            Err(Status::invalid_argument("a snapshot part is empty"))
+        }
+    }
+}

@@ -1,0 +1,137 @@
+//! The peer port: Raft's RPCs, and the client requests that other members forward. Both are authenticated as a peer's,
+//! and bound to this cluster and member.
+//!
+//! A forwarded request and its connection move to the request runtime, so that they cannot delay Raft's heartbeats.
+
+use std::convert::Infallible;
+use std::future::{Ready, ready};
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use futures::StreamExt;
+use futures::future::{BoxFuture, Either};
+use http::{HeaderName, HeaderValue, Request, Response};
+use quorate_rpc::channel::{MAX_DECODE_BYTES, MAX_ENCODE_BYTES, client_port_settings};
+use quorate_rpc::peer::Route;
+use quorate_rpc::proto::quorate::peer::peer_server::PeerServer;
+use quorate_rpc::status::{Code, not_applied, to_grpc};
+use quorate_rpc::tls::{Caller, incoming_within};
+use quorate_rpc::{AdmissionLayer, ConnectionSlots, headers, serve_port};
+use tokio::net::TcpSocket;
+use tokio_util::sync::CancellationToken;
+use tonic::Status;
+use tonic::body::Body;
+use tower::util::Oneshot;
+use tower::{Layer, Service, ServiceExt};
+
+use super::PeerService;
+use crate::ports::ClientService;
+use crate::process::open_files::PEERS_MAX;
+use crate::replica::host::Host;
+
+const BACKLOG: u32 = 1024;
+/// The idle time before a ping, and its timeout. The other side notices a dead connection sooner, and replaces it.
+const KEEP_ALIVE: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(8));
+
+type Outcome = Result<Response<Body>, Infallible>;
+
+/// Serves the peer port until `closed`, and forwarded requests with `clients`. Returns why it has stopped.
+pub(crate) async fn serve(
+    host: Arc<Host>,
+    socket: TcpSocket,
+    clients: ClientService,
+    closed: CancellationToken,
+) -> String {
+    let listener = match socket.listen(BACKLOG) {
+        Ok(listener) => listener,
+        Err(error) => {
+            return format!(
+                "cannot listen on {} (peers): {error}",
+                host.config().listen_peer
+            );
+        }
+    };
+    let service = Arc::new(PeerService::new(host.clone(), closed.clone()));
+    let raft = PeerServer::from_arc(service.clone())
+        .max_decoding_message_size(MAX_DECODE_BYTES)
+        .max_encoding_message_size(MAX_ENCODE_BYTES);
+    let router = Router {
+        service,
+        raft,
+        clients,
+    };
+    let slots = ConnectionSlots::new(
+        PEERS_MAX,
+        "too many unauthenticated connections to the peer port",
+    );
+    let connections = incoming_within(listener, host.security().peer_port.clone(), "peers", slots);
+    let connections = connections.filter_map(|connection| ready(connection.ok()));
+    let mut settings = client_port_settings();
+    settings.keep_alive = Some(KEEP_ALIVE);
+    settings.offload = Some((
+        HeaderName::from_static(headers::ROUTE),
+        host.calls().clone(),
+    ));
+    serve_port(connections, router, settings, None, closed).await;
+    "the peer port stopped serving".to_owned()
+}
+
+#[derive(Clone)]
+struct Router {
+    service: Arc<PeerService>,
+    raft: PeerServer<PeerService>,
+    clients: ClientService,
+}
+
+impl Router {
+    /// Checks that a forwarded request is meant for this member, and marks its sender as a replica.
+    fn admit_forwarded(
+        &self,
+        route: &HeaderValue,
+        request: &mut Request<Body>,
+    ) -> Result<(), Status> {
+        // The sender waits for another leader after this code.
+        let unavailable = |status: Status| to_grpc(Code::ServiceUnavailable, status.message());
+        self.service
+            .admit(Route::from_header(route).as_ref())
+            .map_err(unavailable)?;
+        if let Some(caller) = request.extensions_mut().get_mut::<Caller>() {
+            // Without TLS, whatever reaches this port can act as a replica anyway.
+            (caller.is_peer, caller.was_asked) = (true, true);
+            caller.line.move_to(self.service.host.calls());
+        }
+        Ok(())
+    }
+}
+
+impl Service<Request<Body>> for Router {
+    type Response = Response<Body>;
+    type Error = Infallible;
+    type Future = Either<Ready<Outcome>, BoxFuture<'static, Outcome>>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, mut request: Request<Body>) -> Self::Future {
+        let route = request.headers_mut().remove(headers::ROUTE);
+        let admitted = self
+            .service
+            .authenticate(request.extensions().get::<Caller>());
+        let admitted = admitted.and_then(|()| match &route {
+            Some(route) => self.admit_forwarded(route, &mut request),
+            None => Ok(()),
+        });
+        Either::Right(match admitted {
+            Err(status) => return Either::Left(ready(Ok(not_applied(status).into_http()))),
+            Ok(()) if route.is_some() => Box::pin(Oneshot::new(self.clients.clone(), request)),
+            // An authenticated replica gets a reserved slot if the port is full.
+            Ok(()) => Box::pin(
+                AdmissionLayer::new(|_| true)
+                    .layer(self.raft.clone())
+                    .oneshot(request),
+            ),
+        })
+    }
+}

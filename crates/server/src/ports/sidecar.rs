@@ -1,0 +1,53 @@
+//! What this replica reports to `quorate sidecar`.
+
+use std::sync::Arc;
+
+use quorate_rpc::sidecar::{ReplicaStatus, SidecarTarget};
+use tokio::runtime::Handle;
+
+use crate::monitor::Condition;
+use crate::replica::host::Host;
+
+/// One port of this replica.
+pub(crate) struct SidecarPort {
+    pub(crate) host: Arc<Host>,
+    pub(crate) is_etcd_port: bool,
+}
+
+impl SidecarTarget for SidecarPort {
+    fn sidecar_status(&self) -> ReplicaStatus {
+        let host = &*self.host;
+        let condition = host.health_within().condition;
+        let mut status = ReplicaStatus {
+            // While disks are stalled, reads and lease renewals continue, and no other replica could do more.
+            is_serving: matches!(condition, Condition::Ready | Condition::Stalled)
+                && host.is_open(),
+            is_etcd_port: self.is_etcd_port,
+            health: condition.name().to_owned(),
+            ..ReplicaStatus::default()
+        };
+        let Some(replica) = host.replica() else {
+            return status;
+        };
+        let (identity, coordinator) = (replica.identity(), replica.coordinator());
+        status.cluster_id.clone_from(&identity.cluster_id);
+        status.node_id = identity.node_id.0;
+        status.is_leader = coordinator.is_leading();
+        for (id, member) in coordinator.consensus().members() {
+            let url = host.attributes_of(id).unwrap_or_default().etcd_url;
+            status
+                .etcd_addresses
+                .extend(url.split_once("://").map(|(_, address)| address.to_owned()));
+            if id == identity.node_id && host.settings().serves_milvus() {
+                status.datacoord_address = coordinator
+                    .settings()
+                    .datacoord_address(&member.client_addr);
+            }
+        }
+        status
+    }
+
+    fn probe_runtime(&self) -> &Handle {
+        &self.host.threads().probes
+    }
+}

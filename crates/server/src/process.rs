@@ -1,0 +1,5 @@
+//! The resources of this process: its threads, its open files and its watchdog.
+
+pub(crate) mod open_files;
+pub mod threads;
+pub mod watchdog;

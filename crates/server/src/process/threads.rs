@@ -1,0 +1,169 @@
+//! The Tokio runtimes of a replica (`docs/adr/0023-data-nodes-have-their-own-threads.md`).
+//!
+//! The runtime in which [`run`](super::run) is called serves Raft: openraft, the peer connections, the peer port and
+//! the health port. Client requests run in a second runtime, so a CPU-heavy request cannot delay Raft's heartbeats. The
+//! DataCoord's loops and the connections of data nodes run in a third, so writers do not queue behind them. A fourth
+//! responds to the health checks of sidecars.
+
+use std::convert::Infallible;
+use std::io;
+use std::time::Duration;
+
+use quorate_rpc::forward::is_from_replica;
+use quorate_rpc::tls::Caller;
+use quorate_runtime::tasks::run_restarting;
+use tokio::runtime::{Builder, Handle, Runtime};
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep_until};
+use tonic::body::Body;
+
+use crate::metrics;
+
+/// The environment variable that overrides the thread count of [`for_calls`].
+pub const WORKERS: &str = "TOKIO_WORKER_THREADS";
+/// How long unfinished calls may take at the end.
+const STOP_TIMEOUT: Duration = Duration::from_secs(1);
+/// Time between two samples of a runtime's queueing delay.
+const SAMPLE_INTERVAL: Duration = Duration::from_millis(100);
+/// Periodic requests that only data nodes send.
+const OF_DATA_NODES: [&str; 3] = [
+    "/quorate.node.v1.Nodes/Heartbeat",
+    "/milvus.proto.data.DataCoord/ReportDataNodeTtMsgs",
+    "/milvus.proto.data.DataCoord/UpdateChannelCheckpoint",
+];
+
+fn processors() -> usize {
+    std::thread::available_parallelism().map_or(1, usize::from)
+}
+
+/// Threads for Raft. With more threads than idle CPUs, an entry passes from one to the next and waits each time.
+pub fn for_raft() -> usize {
+    if processors() < 4 { 1 } else { 2 }
+}
+
+/// Threads for requests: one CPU is left for the log's writer, RocksDB and snapshot reads, which have
+/// threads of their own.
+pub fn for_calls() -> usize {
+    processors().saturating_sub(1).max(1)
+}
+
+/// Threads for the loops and for data nodes.
+fn for_background() -> usize {
+    (processors() / 2).max(1)
+}
+
+/// Where a replica spawns its tasks.
+#[derive(Clone, Debug)]
+pub(crate) struct Handles {
+    pub(crate) raft: Handle,
+    pub(crate) calls: Handle,
+    pub(crate) background: Handle,
+    pub(crate) probes: Handle,
+}
+
+impl Handles {
+    /// Moves a connection to the background runtime once a request shows that it is a data node's. Another replica's
+    /// connection stays, because it also carries the requests of writers.
+    pub(crate) fn place(&self, request: &http::Request<Body>) {
+        if OF_DATA_NODES.contains(&request.uri().path())
+            && !is_from_replica(request)
+            && let Some(caller) = request.extensions().get::<Caller>()
+        {
+            caller.line.move_to(&self.background);
+        }
+    }
+
+    /// Records how long a task that is ready waits for the threads of each runtime.
+    pub(crate) async fn sample_delays(&self) -> Infallible {
+        let mut samplers = JoinSet::new();
+        let runtimes = [&self.raft, &self.calls, &self.background];
+        for (name, runtime) in metrics::THREADS.into_iter().zip(runtimes) {
+            let sampling = run_restarting("queue-delay", move || sample_delay(name));
+            samplers.spawn_on(sampling, runtime);
+        }
+        std::future::pending().await
+    }
+}
+
+async fn sample_delay(threads: &'static str) -> Infallible {
+    let delays = metrics::QUEUE_DELAY_SECONDS.with([threads]);
+    loop {
+        let due = Instant::now() + SAMPLE_INTERVAL;
+        sleep_until(due).await;
+        delays.record(due.elapsed().as_secs_f64());
+    }
+}
+
+/// The runtimes beside Raft's. Dropping this ends their tasks.
+pub(crate) struct Runtimes {
+    calls: OwnRuntime,
+    background: OwnRuntime,
+    probes: OwnRuntime,
+}
+
+impl Runtimes {
+    pub(crate) fn start() -> io::Result<Self> {
+        let calls = std::env::var_os(WORKERS).is_none().then(for_calls);
+        Ok(Self {
+            calls: OwnRuntime::start("calls", calls)?,
+            background: OwnRuntime::start("background", Some(for_background()))?,
+            probes: OwnRuntime::start("probes", Some(1))?,
+        })
+    }
+
+    /// Their handles, and that of the current runtime as Raft's.
+    pub(crate) fn handles(&self) -> Handles {
+        Handles {
+            raft: Handle::current(),
+            calls: self.calls.handle.clone(),
+            background: self.background.handle.clone(),
+            probes: self.probes.handle.clone(),
+        }
+    }
+}
+
+/// A runtime that can be dropped inside another one.
+struct OwnRuntime {
+    handle: Handle,
+    runtime: Option<Runtime>,
+}
+
+impl OwnRuntime {
+    /// Without a number of `threads`, Tokio reads it from [`WORKERS`].
+    fn start(name: &str, threads: Option<usize>) -> io::Result<Self> {
+        let mut builder = Builder::new_multi_thread();
+        if let Some(threads) = threads {
+            builder.worker_threads(threads);
+        }
+        let runtime = builder.thread_name(name).enable_all().build()?;
+        Ok(Self {
+            handle: runtime.handle().clone(),
+            runtime: Some(runtime),
+        })
+    }
+}
+
+impl Drop for OwnRuntime {
+    /// Waits a little: unfinished tasks use the databases, which must not be closed first.
+    fn drop(&mut self) {
+        if let Some(runtime) = self.runtime.take() {
+            // One runtime must not be waited for on a thread of another.
+            let ending = std::thread::spawn(move || runtime.shutdown_timeout(STOP_TIMEOUT));
+            let _ = ending.join();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_rpc::Call;
+
+    use super::*;
+
+    #[test]
+    fn the_requests_of_data_nodes_are_methods_of_the_api() {
+        for path in OF_DATA_NODES {
+            assert!(Call::all().iter().any(|call| call.path == path), "{path}");
+        }
+    }
+}

@@ -1,0 +1,94 @@
+//! Detects the loss of acknowledged log entries. A data directory or machine that was rolled back looks intact locally;
+//! only members that received later acknowledgments can detect it.
+
+use std::path::Path;
+use std::time::Duration;
+
+use futures::future::join_all;
+use quorate_raft_store::{LogMonitor, REJOIN};
+use quorate_replica::links::GrpcLinks;
+
+use super::Replica;
+use super::host::Host;
+use super::markers;
+
+/// Time between two checks.
+const INTERVAL: Duration = Duration::from_secs(1);
+/// How long a start waits for the others' answers. Those that are down or starting refuse the connection at once.
+const START_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Why a log that ends at `position` cannot be used, if this replica has acknowledged more. Both are a term and an
+/// index; `position` must be read after the answer that reports the acknowledgement.
+fn lacking(folder: &Path, position: (u64, u64), acknowledged: (u64, u64)) -> Option<String> {
+    (position < acknowledged).then(|| {
+        format!(
+            "the log in {} ends at index {} of term {}, but this replica had acknowledged index {} of term {}: the \
+             data directory or the machine was rolled back to an earlier state; {REJOIN}",
+            folder.display(),
+            position.1,
+            position.0,
+            acknowledged.1,
+            acknowledged.0
+        )
+    })
+}
+
+/// Asks the other members before this one takes part again. Otherwise a new leader could complete its log, and nobody
+/// would notice that it has lost votes and entries.
+pub(crate) async fn find_lost_entries(
+    folder: &Path,
+    links: &GrpcLinks,
+    log: &LogMonitor,
+) -> Option<String> {
+    let asked = links.peers().into_values().map(|peer| async move {
+        let asking = async {
+            peer.first_link(START_TIMEOUT)
+                .await?
+                .health(START_TIMEOUT)
+                .await
+        };
+        let answer = tokio::time::timeout(START_TIMEOUT, asking)
+            .await
+            .ok()?
+            .ok()?;
+        Some((answer.acknowledged_term, answer.acknowledged_index))
+    });
+    let acknowledged = join_all(asked).await.into_iter().flatten().max()?;
+    lacking(folder, log.position()?, acknowledged)
+}
+
+/// Waits until another member knows of an entry that this replica has acknowledged and lacks. That ends its membership,
+/// so two checks in a row must find it.
+pub(crate) async fn wait_lost_entries(host: &Host, replica: &Replica) -> String {
+    let mut is_suspected = false;
+    let mut tick = tokio::time::interval(INTERVAL);
+    loop {
+        tick.tick().await;
+        let acknowledged = replica.health().acknowledged();
+        let Some(position) = replica.log().position() else {
+            continue;
+        };
+        let lacks = lacking(host.data_dir().path(), position, acknowledged);
+        let was_suspected = std::mem::replace(&mut is_suspected, lacks.is_some());
+        if let Some(reason) = lacks.filter(|_| was_suspected) {
+            markers::OUT_OF_SERVICE.write_reason(host.data_dir(), &reason);
+            return reason;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_higher_term_takes_entries_back() {
+        let lacks = |position, acknowledged| lacking(Path::new("f"), position, acknowledged);
+        assert_eq!(lacks((3, 10), (3, 10)), None);
+        assert_eq!(lacks((4, 7), (3, 10)), None);
+        assert_eq!(lacks((3, 10), (0, 0)), None);
+        let reason = lacks((3, 9), (3, 10)).unwrap_or_default();
+        assert!(reason.contains("quorate member remove"), "{reason}");
+        assert!(lacks((2, 12), (3, 10)).is_some());
+    }
+}

@@ -1,13 +1,23 @@
-//! Checks which crate depends on which, by what cargo resolved.
+//! Checks which crate depends on which, by what cargo resolved. The child modules check the structure inside crates.
 //!
 //! Only normal dependencies count: what tests and build scripts use does not end up in a crate. Packages that only some
 //! crates may use are kept from the others' tests, too.
+
+mod code;
+mod cycles;
+mod forbidden;
+mod imports;
+mod paths;
+mod server;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::process::Command;
 
 use anyhow::{Context, Result, bail};
 use serde::Deserialize;
+
+use crate::tidy::Tree;
+use code::Code;
 
 /// Which crates of the workspace a crate may depend on directly. Dependencies point one way;
 /// `quorate-meta`, `quorate-raft-store` and `quorate-rpc` know nothing of each other. `quorate-etcd` has the messages of
@@ -225,11 +235,33 @@ const KEPT_INSIDE: &[(&str, &[&str])] = &[
     ("age", &["quorate-backup"]),
     ("fst", &["quorate-index"]),
     ("hnsw_rs", &["quorate-index"]),
-    // Nobody records a metric that is not declared.
+    // Every recorded metric must be declared.
     ("metrics", &["quorate-runtime"]),
     ("openraft", &["quorate-raft-store", "quorate-replica"]),
     ("rocksdb", &["quorate-raft-store"]),
 ];
+
+/// One line for each broken rule about the files inside a crate.
+pub(crate) fn source_violations(tree: &Tree) -> Vec<String> {
+    let (code, mut violations) = (Code::of(tree), Vec::new());
+    cycles::check(&code, &mut violations);
+    server::check(&code, &mut violations);
+    forbidden::check(&code, &mut violations);
+    violations
+}
+
+/// Describes the import cycles of the crate in `directory`.
+///
+/// # Errors
+/// The directory is not that of a crate in `crates/`.
+pub(crate) fn import_cycles(tree: &Tree, directory: &str) -> Result<Vec<String>> {
+    let root = format!("{}/src", directory.trim_end_matches('/'));
+    let code = Code::of(tree);
+    if code.files(&root).next().is_none() {
+        bail!("{root} has no product code; name a directory such as crates/server");
+    }
+    Ok(cycles::describe(&code, &root))
+}
 
 /// The dependencies between packages.
 pub(crate) struct Graph {

@@ -2,6 +2,7 @@
 //! the protocol's descriptors.
 
 mod layers;
+mod lexer;
 mod tidy;
 
 use std::path::{Path, PathBuf};
@@ -20,8 +21,13 @@ struct Args {
 
 #[derive(Subcommand)]
 enum Task {
-    /// Fails when a crate depends on what it must not
+    /// Fails when a crate or module depends on what it must not
     Layers,
+    /// Lists the imports that form cycles between the files of a crate
+    Imports {
+        /// Directory of the crate, for example crates/server
+        directory: String,
+    },
     /// Fails when code or documentation names what is not there, or tells of the past
     Tidy,
     /// Writes all proto files, compiled, as a FileDescriptorSet
@@ -39,6 +45,7 @@ enum Task {
 fn main() -> Result<()> {
     match Args::parse().task {
         Task::Layers => check_layers(),
+        Task::Imports { directory } => list_imports(&directory),
         Task::Tidy => check_tidy(),
         Task::Descriptors { out } => std::fs::write(&out, quorate_rpc::FILE_DESCRIPTOR_SET)
             .with_context(|| format!("cannot write {}", out.display())),
@@ -48,7 +55,9 @@ fn main() -> Result<()> {
 
 fn check_layers() -> Result<()> {
     let graph = layers::Graph::of_workspace()?;
-    let violations = graph.violations();
+    let mut violations = graph.violations();
+    let tree = tidy::Tree::read(Path::new("."))?;
+    violations.extend(layers::source_violations(&tree));
     for violation in &violations {
         println!("{violation}");
     }
@@ -56,6 +65,14 @@ fn check_layers() -> Result<()> {
         bail!("{} layer rules violated", violations.len());
     }
     println!("layers: {} crates keep the rules", graph.members().count());
+    Ok(())
+}
+
+fn list_imports(directory: &str) -> Result<()> {
+    let tree = tidy::Tree::read(Path::new("."))?;
+    for line in layers::import_cycles(&tree, directory)? {
+        println!("{line}");
+    }
     Ok(())
 }
 

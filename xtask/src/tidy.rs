@@ -2,6 +2,7 @@
 //! names them, and that the documentation describes today's product.
 
 mod assertions;
+mod comments;
 mod diary;
 mod figures;
 mod links;
@@ -14,6 +15,7 @@ mod sources;
 mod tree;
 mod variables;
 mod wording;
+mod wrapping;
 
 use std::fmt;
 
@@ -51,6 +53,7 @@ pub(crate) fn findings(tree: &Tree) -> Vec<Finding> {
     let mut findings = Vec::new();
     module_layout(tree, &mut findings);
     assertions::check(tree, &mut findings);
+    comments::check(tree, &mut findings);
     figures::check(tree, &mut findings);
     links::check(tree, &mut findings);
     names::check(tree, &mut findings);
@@ -61,6 +64,7 @@ pub(crate) fn findings(tree: &Tree) -> Vec<Finding> {
     variables::check(tree, &mut findings);
     diary::check(tree, &mut findings);
     wording::check(tree, &mut findings);
+    wrapping::check(tree, &mut findings);
     findings.sort();
     findings.dedup();
     findings

@@ -41,11 +41,18 @@ pub(super) fn check(tree: &Tree, findings: &mut Vec<Finding>) {
         for (line, of) in document.numbered() {
             let prose = of.prose.to_lowercase();
             // A phrase may begin on the line before.
-            let joined = format!("{before} {}", prose.trim_start());
+            let joined = format!("{before} {prose}");
+            // The next line may change its meaning.
+            let next = document.lines.get(line).map_or("", |next| &next.prose);
             let found = phrase(&joined)
+                .filter(|_| phrase(&format!("{joined} {next}")).is_some())
                 .filter(|found| !before.contains(found))
                 .map(|found| format!("\"{found}\""))
-                .or_else(|| date(&prose).map(|date| format!("the date {date}")))
+                .or_else(|| {
+                    let date =
+                        date(&prose).or_else(|| date(&joined).filter(|_| date(&before).is_none()));
+                    date.map(|date| format!("the date {date}"))
+                })
                 .or_else(|| {
                     let seed = seed(&joined).filter(|_| seed(&before).is_none());
                     seed.map(|seed| format!("the number of seed {seed}"))
@@ -105,7 +112,7 @@ mod tests {
                  Since 2010, no longer than 3 s; `2026-01-01`, ten seeds, `SEED=7`.\n\
                  Measured in May 2026.\n\
                  On 2026-12-24.\n\
-                 As seed\n12 shows.\n",
+                 As seed\n12 shows, it takes no longer\nthan a second.\n",
             ),
             ("CHANGELOG.md", "It is no longer slow."),
         ]);

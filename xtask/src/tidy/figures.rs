@@ -1,7 +1,14 @@
-//! Checks that the README repeats measured figures as the benchmarks have them. Each figure must be in a section of the
-//! benchmarks that its paragraph, list item or table row links to.
+//! Checks that documents repeat measured figures as the benchmarks have them. Such a figure must be in a section of the
+//! benchmarks that is linked next to it.
+//!
+//! In the README, every figure counts as measured. Other pages also state settings and limits, so these count there:
+//!
+//! - the figures in a table that is introduced as "measured";
+//! - those in a table row that links to a section of the benchmarks, or in the text of such a link;
+//! - those with a decimal point in a sentence with such a link. Settings are mostly whole numbers.
 
 use super::markdown::{Document, is_number};
+use super::tree::beside;
 use super::{Finding, Tree};
 
 const README: &str = "README.md";
@@ -10,38 +17,90 @@ const BENCHMARKS: &str = "docs/benchmarks.md";
 const UNITS: [&str; 9] = ["µs", "ms", "s", "min", "kB", "MB", "GB", "%", "×"];
 
 pub(super) fn check(tree: &Tree, findings: &mut Vec<Finding>) {
-    let (Some(readme), Some(benchmarks)) = (tree.text(README), tree.text(BENCHMARKS)) else {
+    let Some(benchmarks) = tree.text(BENCHMARKS) else {
         return;
     };
     let sections = Document::parse(benchmarks).sections();
-    let link = format!("]({BENCHMARKS}#");
-    for (line, block) in blocks(&Document::parse(readme)) {
-        let anchors = block.split(&link).skip(1);
-        let anchors = anchors.filter_map(|rest| sections.get(rest.split_once(')')?.0));
-        let measured: Vec<String> = anchors.flat_map(|text| figures(text)).collect();
-        for figure in figures(&block) {
-            if !measured.contains(&figure) {
+    for (file, text) in tree.documents().filter(|(file, _)| *file != BENCHMARKS) {
+        for claim in claims(file, &Document::parse(text)) {
+            let linked = claim.anchors.iter().filter_map(|it| sections.get(it));
+            let measured: Vec<String> = linked.flat_map(|text| figures(text)).collect();
+            for figure in claim.figures.iter().filter(|it| !measured.contains(it)) {
                 let what = format!(
-                    "{figure} is in no section of {BENCHMARKS} that is linked here; correct it, or link its section"
+                    "{figure} is in no section of {BENCHMARKS} that is linked here; correct it, link its section, or, \
+                     if it is not a measurement, separate it from the link"
                 );
-                findings.push(Finding::new(README, line, what));
+                findings.push(Finding::new(file, claim.line, what));
             }
         }
     }
 }
 
-/// Paragraphs, list items and table rows, with the numbers of their first lines.
+/// Measured figures, and the sections of the benchmarks that are given as their source.
+struct Claim {
+    /// The first line of the paragraph, list item or table row.
+    line: usize,
+    figures: Vec<String>,
+    anchors: Vec<String>,
+}
+
+fn claims(file: &str, document: &Document<'_>) -> Vec<Claim> {
+    let (mut claims, mut introduction) = (Vec::new(), String::new());
+    for (line, block) in blocks(document) {
+        let claim = |text: &str, source: &str| Claim {
+            line,
+            figures: figures(text),
+            anchors: anchors(file, source),
+        };
+        let is_row = block.starts_with('|');
+        if is_row && introduction.to_lowercase().contains("measured") {
+            claims.push(claim(&block, &format!("{introduction} {block}")));
+        } else if file == README || (is_row && !anchors(file, &block).is_empty()) {
+            claims.push(claim(&block, &block));
+        } else {
+            for sentence in block.split(". ").filter(|it| !anchors(file, it).is_empty()) {
+                let links = sentence
+                    .split('[')
+                    .filter_map(|rest| rest.split_inclusive(')').next());
+                let links = links.filter(|link| !anchors(file, link).is_empty());
+                let in_links: Vec<String> = links.flat_map(figures).collect();
+                let mut claim = claim(sentence, sentence);
+                claim
+                    .figures
+                    .retain(|it| it.contains('.') || in_links.contains(it));
+                claims.push(claim);
+            }
+        }
+        if !is_row && !block.is_empty() {
+            // Only the last sentence before a table introduces it.
+            introduction = block.rsplit(". ").next().unwrap_or_default().to_owned();
+        }
+    }
+    claims
+}
+
+/// The sections of the benchmarks that a text in `file` links to.
+fn anchors(file: &str, text: &str) -> Vec<String> {
+    let anchors = text.split("](").skip(1).filter_map(|rest| {
+        let (path, anchor) = rest.split_once(')')?.0.split_once('#')?;
+        (beside(file, path)? == BENCHMARKS).then(|| anchor.to_owned())
+    });
+    anchors.collect()
+}
+
+/// Paragraphs, list items and table rows, each joined into one line, with the numbers of their first lines.
 fn blocks(document: &Document<'_>) -> Vec<(usize, String)> {
     let mut blocks: Vec<(usize, String)> = Vec::new();
+    let mut is_open = false;
     for (number, line) in document.numbered() {
-        let begins = line.prose.is_empty() || line.prose.starts_with(['|', '-', '#']);
         match blocks.last_mut() {
-            Some((_, block)) if !begins && !block.is_empty() => {
+            Some((_, block)) if is_open && line.is_plain() => {
                 block.push(' ');
                 block.push_str(&line.prose);
             }
             _ => blocks.push((number, line.prose.clone())),
         }
+        is_open = !line.is_block && !line.content().is_empty() && line.heading().is_none();
     }
     blocks
 }
@@ -60,6 +119,43 @@ fn figures(text: &str) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::super::{Tree, findings};
+
+    /// The lines and figures that are reported for one document.
+    fn reported(file: &str, text: &str) -> Vec<String> {
+        let benchmarks = ("docs/benchmarks.md", "## Failover\n\nIt takes 0.76\ns.\n");
+        let mut findings = Vec::new();
+        super::check(&Tree::of(&[(file, text), benchmarks]), &mut findings);
+        let figures = findings.iter().filter_map(|finding| {
+            let (figure, _) = finding.what.split_once(" is in no section")?;
+            Some(format!("{}: {figure}", finding.line))
+        });
+        figures.collect()
+    }
+
+    #[test]
+    fn wrapping_does_not_separate_a_figure_from_its_link_or_unit() {
+        let text = "> It takes 0.76 s or 9\n> s with\n> `a flag`\n> ([figures](docs/benchmarks.md#failover)).";
+        assert_eq!(reported("README.md", text), ["1: 9 s"]);
+    }
+
+    #[test]
+    fn other_pages_are_checked_where_they_cite_the_benchmarks() {
+        let text = "The timeout is 0.5 s. With 5 s, it takes 0.76 s or\n\
+                    0.8 s ([not 2 s](../benchmarks.md#failover)).\n\n\
+                    | limit | 3 s |\n| [failover](../benchmarks.md#failover) | Slow. 0.9 s |\n";
+        assert_eq!(
+            reported("docs/adr/a.md", text),
+            ["1: 0.8 s", "1: 2 s", "5: 0.9 s"]
+        );
+    }
+
+    #[test]
+    fn a_table_of_measurements_needs_a_source() {
+        let table = "\n\n| leader killed | 0.76 s |\n\n## Limits\n\n| timeout | 5 s |";
+        let page = |introduction| reported("docs/a.md", &format!("{introduction}{table}"));
+        assert_eq!(page("The test measured:"), ["3: 0.76 s"]);
+        assert!(page("The test [measured](benchmarks.md#failover):").is_empty());
+    }
 
     #[test]
     fn figures_that_the_linked_section_does_not_have_are_found() {

@@ -27,7 +27,7 @@ pub(super) fn check(tree: &Tree, findings: &mut Vec<Finding>) {
     }
     let pages = tree.documents().map(|(file, _)| file);
     for page in pages.filter(|file| file.starts_with("docs/") && !linked.contains(*file)) {
-        // A link to a folder counts for all pages in it.
+        // A link to a directory counts for all pages in it.
         let folder = page.rsplit_once('/').map_or("", |(folder, _)| folder);
         if !linked.contains(folder) {
             let what = format!("no document links to this page; link to it in {FIRST}");

@@ -9,10 +9,10 @@ pub(super) struct Document<'a> {
 
 /// A line of a document.
 pub(super) struct Line<'a> {
-    raw: &'a str,
+    pub(super) raw: &'a str,
     /// Whether it is in a code block.
-    is_block: bool,
-    /// The line without its code.
+    pub(super) is_block: bool,
+    /// The line without its code, indentation and quote markers.
     pub(super) prose: String,
     /// The code that begins here: spans, or the line itself in a code block.
     pub(super) code: Vec<String>,
@@ -21,10 +21,28 @@ pub(super) struct Line<'a> {
 impl<'a> Line<'a> {
     /// Whether it is a row of a table.
     pub(super) fn is_row(&self) -> bool {
-        !self.is_block && self.raw.starts_with('|')
+        !self.is_block && unquoted(self.raw).starts_with('|')
     }
 
-    fn heading(&self) -> Option<&'a str> {
+    /// The line without its indentation, quote markers and list marker.
+    pub(super) fn content(&self) -> &'a str {
+        let text = unquoted(self.raw);
+        let (first, rest) = text.split_once(' ').unwrap_or_default();
+        let is_marker = matches!(first, "-" | "*" | "+")
+            || first
+                .strip_suffix(['.', ')'])
+                .is_some_and(|it| it.parse::<u32>().is_ok());
+        if is_marker { rest.trim_start() } else { text }
+    }
+
+    /// Whether it is plain text, which continues the paragraph or list item of the line before.
+    pub(super) fn is_plain(&self) -> bool {
+        let text = unquoted(self.raw);
+        !(self.is_block || self.is_row() || self.heading().is_some() || text.is_empty())
+            && self.content() == text
+    }
+
+    pub(super) fn heading(&self) -> Option<&'a str> {
         let heading = self.raw.trim_start_matches('#');
         (!self.is_block && heading.len() < self.raw.len()).then(|| heading.trim())
     }
@@ -43,7 +61,7 @@ impl<'a> Document<'a> {
         // The line on which a span began that is still open: it may end on a later line.
         let mut open: Option<usize> = None;
         for raw in text.lines() {
-            let is_fence = raw.trim_start().starts_with("```");
+            let is_fence = unquoted(raw).starts_with("```");
             in_block ^= is_fence;
             let mut line = Line {
                 raw,
@@ -59,7 +77,7 @@ impl<'a> Document<'a> {
                 open = None;
                 continue;
             }
-            if raw.trim().is_empty() || raw.starts_with(['|', '#']) {
+            if unquoted(raw).is_empty() || raw.starts_with(['|', '#']) {
                 open = None;
             }
             let at = lines.len();
@@ -67,7 +85,7 @@ impl<'a> Document<'a> {
             if let Some(span) = open.and_then(|from| lines[from].code.last_mut()) {
                 span.push(' ');
             }
-            for (number, piece) in raw.split('`').enumerate() {
+            for (number, piece) in unquoted(raw).split('`').enumerate() {
                 if number > 0 {
                     open = match open {
                         Some(_) => None,
@@ -145,6 +163,10 @@ impl<'a> Document<'a> {
             .filter(|word| is_number(word))
             .collect()
     }
+}
+
+fn unquoted(line: &str) -> &str {
+    line.trim_start_matches([' ', '\t', '>']).trim_end()
 }
 
 /// The line without the targets of its links.

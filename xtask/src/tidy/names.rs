@@ -50,7 +50,7 @@ pub(super) fn words(text: &str) -> impl Iterator<Item = &str> {
         .filter(|word| !word.is_empty())
 }
 
-/// Whether a path ends with this name, which may begin at any folder.
+/// Whether a path ends with this name, which may begin at any directory.
 pub(super) fn ends_with(path: &str, name: &str) -> bool {
     let name = name.trim_start_matches("../").trim_start_matches("./");
     let before = path.strip_suffix(name);

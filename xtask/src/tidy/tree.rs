@@ -6,9 +6,9 @@ use std::path::Path;
 
 use anyhow::{Context, Result, bail};
 
-/// Folders at the root with what was built or run (`.gitignore`).
+/// Directories at the root with what was built or run (`.gitignore`).
 const LEFT_OUT: [&str; 4] = [".git", "target", "data", "dist"];
-/// The file by which cargo marks a folder of compiled files, wherever it is.
+/// The file by which cargo marks a directory of compiled files, wherever it is.
 const CACHE_MARK: &str = "CACHEDIR.TAG";
 /// Larger files are data.
 const TEXT_BYTES_MAX: u64 = 1 << 20;
@@ -71,7 +71,7 @@ impl Tree {
 
     /// A tree of these files.
     #[cfg(test)]
-    pub(super) fn of(files: &[(&str, &str)]) -> Self {
+    pub(crate) fn of(files: &[(&str, &str)]) -> Self {
         let texts: BTreeMap<String, String> = files
             .iter()
             .map(|(path, text)| ((*path).to_owned(), (*text).to_owned()))
@@ -88,7 +88,7 @@ impl Tree {
     }
 
     /// The files that are text.
-    pub(super) fn texts(&self) -> impl Iterator<Item = (&str, &str)> {
+    pub(crate) fn texts(&self) -> impl Iterator<Item = (&str, &str)> {
         self.texts
             .iter()
             .map(|(path, text)| (path.as_str(), text.as_str()))
@@ -104,7 +104,7 @@ impl Tree {
         self.texts.get(path).map(String::as_str)
     }
 
-    /// Whether there is such a file, or a folder with files.
+    /// Whether there is such a file, or a directory with files.
     pub(super) fn has(&self, path: &str) -> bool {
         let below = format!("{path}/");
         self.paths.contains(path)
@@ -116,7 +116,7 @@ impl Tree {
     }
 }
 
-/// The path of `target`, seen from the folder of `file`; none when it is outside of the repository.
+/// The path of `target`, seen from the directory of `file`; none when it is outside of the repository.
 pub(super) fn beside(file: &str, target: &str) -> Option<String> {
     let mut parts: Vec<&str> = file.split('/').collect();
     parts.pop();

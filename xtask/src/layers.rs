@@ -87,9 +87,20 @@ const ALLOWED: &[(&str, &[&str])] = &[
         ],
     ),
     (
+        "quorate-admin",
+        &[
+            "quorate-leadership",
+            "quorate-meta",
+            "quorate-raft-store",
+            "quorate-replica",
+            "quorate-rpc",
+            "quorate-runtime",
+        ],
+    ),
+    (
         "quorate-coord",
         &[
-            "quorate-backup",
+            "quorate-admin",
             "quorate-etcd",
             "quorate-etcd-server",
             "quorate-leadership",
@@ -105,6 +116,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     (
         "quorate-server",
         &[
+            "quorate-admin",
             "quorate-backup",
             "quorate-coord",
             "quorate-etcd",
@@ -199,7 +211,9 @@ const TESTS: &str = "quorate-tests";
 const UNREACHABLE: &[(&str, &[&str])] = &[
     ("quorate-meta", EFFECTS),
     ("quorate-etcd", EFFECTS),
+    ("quorate-admin", &["quorate-coord"]),
     ("quorate-backup", &["quorate-coord"]),
+    ("quorate-coord", &["quorate-backup"]),
     ("quorate-server", FILE_FORMATS),
 ];
 

@@ -5,16 +5,16 @@
 
 use std::time::Duration;
 
-use quorate_leadership::{CoordError, Node};
+use quorate_leadership::{ApiError, Node};
 use quorate_meta::Ts;
 use quorate_meta::command::{Command, decode_entry, entry_wall_ms};
 use quorate_raft_store::types::payload_bytes;
 use quorate_raft_store::{AppliedState, Entry, EntryPayload, PieceHeader};
+use quorate_runtime::millis;
 use tokio::time::Instant;
 
 use crate::catalog::JITTER_MS;
 use crate::error::BackupError;
-use crate::retention::ms;
 use crate::target::{Archive, EncodedPiece, PieceName};
 
 /// A piece is full at about this size, uncompressed.
@@ -75,8 +75,8 @@ fn urgency(entry: &Entry) -> Urgency {
     each.max().unwrap_or(Urgency::Write)
 }
 
-pub(crate) fn unreadable(error: std::io::Error) -> CoordError {
-    CoordError::Internal(format!("cannot read the log: {error}"))
+pub(crate) fn unreadable(error: std::io::Error) -> ApiError {
+    ApiError::Internal(format!("cannot read the log: {error}"))
 }
 
 /// The end of a chain of pieces, and the entries for the next piece.
@@ -137,7 +137,7 @@ impl Chain {
     }
 
     /// Reads newly applied entries. Returns false if the log no longer has the next one, and nothing is pending.
-    pub fn fill(&mut self, node: &Node) -> Result<bool, CoordError> {
+    pub fn fill(&mut self, node: &Node) -> Result<bool, ApiError> {
         let applied = node.consensus().store().applied();
         let end = applied.index().map_or(0, |index| index + 1);
         if self.is_full || end <= self.read_index() + 1 {
@@ -207,7 +207,7 @@ impl Chain {
             ..
         } = self.header;
         file_retention.map_or(0, |retention| {
-            let by_age = end_ms.saturating_sub(ms(retention));
+            let by_age = end_ms.saturating_sub(millis(retention));
             by_age.max(files_since_ms.min(end_ms)).max(1)
         })
     }

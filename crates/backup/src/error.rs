@@ -1,6 +1,6 @@
 //! Errors in reading and writing backups, and the deadline of requests to a target.
 
-use quorate_leadership::CoordError;
+use quorate_leadership::ApiError;
 use quorate_objects::BinlogError;
 use quorate_rpc::with_causes;
 
@@ -76,7 +76,7 @@ pub enum BackupError {
     Mismatch(String),
     /// This replica's log or state failed, or it is no longer the leader.
     #[error(transparent)]
-    Replica(#[from] CoordError),
+    Replica(#[from] ApiError),
     /// The directory into which a snapshot was to be unpacked cannot be used.
     #[error("cannot unpack a snapshot in {}: {source}", directory.display())]
     Scratch {
@@ -97,7 +97,7 @@ pub enum BackupError {
     },
 }
 
-impl From<BackupError> for CoordError {
+impl From<BackupError> for ApiError {
     fn from(error: BackupError) -> Self {
         match error {
             BackupError::Replica(error) => error,
@@ -124,7 +124,7 @@ impl BackupError {
 const STORE_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(120);
 
 /// Waits for a store for [`STORE_TIMEOUT`] at most.
-pub(crate) async fn in_time<T>(
+pub(crate) async fn with_stall_timeout<T>(
     action: &'static str,
     place: &str,
     work: impl Future<Output = object_store::Result<T>>,

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use futures::stream::{self, BoxStream};
-use quorate_leadership::snapshots::in_time;
-use quorate_leadership::{CoordError, Result};
+use quorate_leadership::snapshots::with_stall_timeout;
+use quorate_leadership::{ApiError, Result};
 use quorate_raft_store::{SnapshotExport, SnapshotOrigin};
 use quorate_rpc::proto::quorate::admin::{SaveSnapshotRequest, SaveSnapshotResponse};
 use tonic::Status;
@@ -25,7 +25,7 @@ impl Backup {
     /// Too many snapshots are being read already, or the disk failed.
     pub(crate) async fn read_snapshot(&self, is_current: bool) -> Result<(u64, SnapshotExport)> {
         let permit = self.node.snapshot_permit()?;
-        let failed = |error: std::io::Error| CoordError::Internal(format!("snapshot: {error}"));
+        let failed = |error: std::io::Error| ApiError::Internal(format!("snapshot: {error}"));
         let now_ms = self.node.clocks_ms();
         let created_ms = match is_current {
             true => now_ms,
@@ -75,6 +75,6 @@ impl Backup {
             Err(error) => Err(Status::data_loss(format!("snapshot: {error}"))),
         });
         let messages = stream::once(std::future::ready(Ok(first))).chain(frames);
-        Ok(in_time(messages.boxed()))
+        Ok(with_stall_timeout(messages.boxed()))
     }
 }

@@ -14,7 +14,7 @@ mod verification;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_leadership::{CoordError, Epoch, Loops, Node};
+use quorate_leadership::{ApiError, Epoch, Loops, Node};
 use quorate_meta::command::Command;
 use quorate_meta::pb::{UpdateBackup, update_backup::Update};
 use tokio::sync::{Mutex, watch};
@@ -75,7 +75,7 @@ impl Scope {
     }
 
     /// The backup must also be recorded while disks are nearly full.
-    async fn propose(&self, update: Update) -> Result<(), CoordError> {
+    async fn propose(&self, update: Update) -> Result<(), ApiError> {
         let command = Command::UpdateBackup(UpdateBackup {
             update: Some(update),
         });

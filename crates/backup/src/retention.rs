@@ -2,12 +2,10 @@
 
 use std::time::Duration;
 
+use quorate_runtime::millis;
+
 use crate::catalog::JITTER_MS;
 use crate::target::SnapshotName;
-
-pub(crate) fn ms(duration: Duration) -> u64 {
-    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
-}
 
 /// The snapshots that can be deleted, of those of one cluster in the order of the log.
 ///
@@ -19,7 +17,7 @@ pub(crate) fn outdated(
     keep: usize,
     now_ms: u64,
 ) -> &[SnapshotName] {
-    let span_ms = ms(interval).saturating_mul(keep.saturating_sub(1) as u64);
+    let span_ms = millis(interval).saturating_mul(keep.saturating_sub(1) as u64);
     let candidates = &snapshots[..(snapshots.len() + 1).saturating_sub(keep.max(1))];
     let oldest_kept = candidates
         .iter()

@@ -7,13 +7,13 @@ use arc_swap::ArcSwapOption;
 use quorate_leadership::{Epoch, Loops, Node, Subsystem};
 use quorate_meta::text::format_duration;
 use quorate_rpc::proto::quorate::admin::BackupStatus;
+use quorate_runtime::millis;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 
 use crate::catalog::time;
 use crate::leader::{self, Scope};
 use crate::metrics;
-use crate::retention::ms;
 use crate::settings::BackupSettings;
 use crate::target::Target;
 
@@ -110,7 +110,7 @@ impl Backup {
                 false => settings.store.redacted_url(),
             },
             restorable_index: progress.restorable_index().unwrap_or(0),
-            lag_ms: ms(progress.lag()),
+            lag_ms: millis(progress.lag()),
             problem: progress
                 .problem()
                 .or(progress.foreign.as_deref())
@@ -135,6 +135,12 @@ impl Backup {
         Some(self.active_scope()?.progress.borrow().files_since_ms)
     }
 
+    /// Whether the backup lacks writes that are not recent. Only the leader knows.
+    pub fn is_behind(&self) -> bool {
+        let scope = self.active_scope();
+        scope.is_some_and(|scope| scope.progress.borrow().lag() > LAG_MAX)
+    }
+
     /// The alarms, which only the leader knows.
     pub fn alarms(&self) -> BackupAlarms {
         let Some(scope) = self.active_scope() else {
@@ -144,7 +150,7 @@ impl Backup {
         let progress = scope.progress.borrow();
         BackupAlarms {
             behind: (progress.lag() > LAG_MAX).then(|| {
-                let lag = format_duration(ms(progress.lag()));
+                let lag = format_duration(millis(progress.lag()));
                 let problem = progress.problem().unwrap_or("the target is slow");
                 format!("the backup is missing the writes of the last {lag}: {problem}")
             }),

@@ -17,7 +17,7 @@ use object_store::{ObjectStore, ObjectStoreExt};
 use quorate_objects::ObjectStoreConfig;
 
 use crate::encryption::Encryption;
-use crate::error::{BackupError, in_time};
+use crate::error::{BackupError, with_stall_timeout};
 pub(crate) use archive::{Archive, EncodedPiece};
 pub use file::{SnapshotFile, send_snapshot};
 use local::LocalFile;
@@ -65,7 +65,7 @@ impl Target {
         let place = config.redacted_url().trim_end_matches('/').to_owned();
         let local = config.folder();
         if let Some(directory) = local.clone()
-            && !in_time("list", &place, local::is_directory(directory)).await?
+            && !with_stall_timeout("list", &place, local::is_directory(directory)).await?
         {
             return Ok(None);
         }
@@ -84,7 +84,7 @@ impl Target {
         match config.folder() {
             Some(directory) => {
                 let creating = local::create_directory(directory);
-                in_time("create", &config.redacted_url(), creating).await
+                with_stall_timeout("create", &config.redacted_url(), creating).await
             }
             None => Ok(()),
         }
@@ -136,7 +136,8 @@ impl Target {
 
     pub(crate) async fn top_level(&self) -> Result<TopLevel, BackupError> {
         let root = (!self.root.as_ref().is_empty()).then_some(&self.root);
-        let listing = in_time("list", &self.place, self.store.list_with_delimiter(root)).await?;
+        let listing =
+            with_stall_timeout("list", &self.place, self.store.list_with_delimiter(root)).await?;
         let mut found = TopLevel::default();
         for object in listing.objects {
             let name = object.location.filename().unwrap_or_default();
@@ -181,7 +182,7 @@ impl Target {
                 found => found?.bytes().await.map(Some),
             }
         };
-        in_time("read", &self.place_of(name), reading).await
+        with_stall_timeout("read", &self.place_of(name), reading).await
     }
 
     /// Writes a small file. A missing local directory is an error: the share may have been unmounted.
@@ -198,7 +199,7 @@ impl Target {
             file.put(content).await?;
             file.finish().await
         };
-        in_time("write", &self.place_of(name), writing).await
+        with_stall_timeout("write", &self.place_of(name), writing).await
     }
 
     /// Deletes a file, if it exists.
@@ -209,7 +210,7 @@ impl Target {
                 other => other,
             }
         };
-        in_time("delete", &self.place_of(name), deleting).await
+        with_stall_timeout("delete", &self.place_of(name), deleting).await
     }
 
     /// Deletes a cluster's unfinished snapshots that were taken before `before_ms`. Only a local directory shows them.
@@ -227,6 +228,6 @@ impl Target {
                 .is_some_and(|of| of.cluster_id == cluster_id && of.created_ms < before_ms)
         };
         let deleting = local::delete_unfinished(directory, is_abandoned);
-        in_time("clean up", &self.place, deleting).await
+        with_stall_timeout("clean up", &self.place, deleting).await
     }
 }

@@ -1,16 +1,15 @@
-//! The parts of the leader's in-memory state that listings show, including listings that a follower serves
-//! ([`own_state`](quorate_leadership::own_state)).
+//! The parts of the leader's in-memory state that listings show, including listings that a follower serves.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
-use quorate_leadership::own_state::{is_caught_up, staleness};
+use quorate_admin::alarm::Alarm;
+use quorate_leadership::Consistency;
 use quorate_meta::plan::channel_balance::StayReason;
-use quorate_meta::{DataNodeId, SegmentId, State, Ts};
+use quorate_meta::{DataNodeId, SegmentId, State};
 
-use crate::alarm::Alarm;
 use crate::coordinator::Coordinator;
-use crate::error::{CoordError, Result};
+use crate::error::{ApiError, Result};
 use crate::leader::{NodeLease, NodeOrder, Scope};
 use crate::loops::balance;
 use crate::settings::LeaderPolicy;
@@ -36,13 +35,11 @@ impl Coordinator {
     ///
     /// # Errors
     /// This replica does not lead, and the answer is to be linearizable.
-    pub(crate) fn notes(&self) -> Result<LeaderNotes> {
-        Ok(if staleness().is_some() {
-            LeaderNotes::Missing
-        } else if is_caught_up() {
-            LeaderNotes::Elsewhere
-        } else {
-            LeaderNotes::Known(self.scope()?, OnceLock::new())
+    pub(crate) fn notes(&self, consistency: Consistency) -> Result<LeaderNotes> {
+        Ok(match consistency {
+            Consistency::Linearizable => LeaderNotes::Known(self.scope()?, OnceLock::new()),
+            Consistency::CaughtUp => LeaderNotes::Elsewhere,
+            Consistency::Stale(_) => LeaderNotes::Missing,
         })
     }
 }
@@ -56,7 +53,7 @@ impl LeaderNotes {
         match self {
             Self::Known(scope, _) => Ok(Some(scope)),
             Self::Missing => Ok(None),
-            Self::Elsewhere => Err(CoordError::NotLeader { hint: None }),
+            Self::Elsewhere => Err(ApiError::NotLeader { hint: None }),
         }
     }
 
@@ -129,14 +126,5 @@ impl LeaderNotes {
         Ok(scope.map_or_else(BTreeMap::new, |scope| {
             balance::reasons(state, scope, policy)
         }))
-    }
-
-    /// The cluster's time. Without a leader it is the last bound on the log.
-    ///
-    /// # Errors
-    /// `NotLeader`: another replica must answer.
-    pub(crate) fn now(&self, state: &State) -> Result<Ts> {
-        let scope = self.scope()?;
-        Ok(scope.map_or_else(|| state.clock_bound(), |scope| scope.clock.stamp()))
     }
 }

@@ -5,7 +5,6 @@
 //! `quorate-meta` makes the decisions; this crate proposes them, waits until they are applied, and performs their side
 //! effects.
 
-pub mod alarm;
 pub mod coordinator;
 pub mod error;
 pub mod leader;
@@ -19,9 +18,11 @@ mod reported_logs;
 pub mod service;
 pub mod settings;
 mod shared_answer;
+mod subsystem;
 #[cfg(test)]
 mod testing;
 pub mod wire;
 
-pub use coordinator::{Coordinator, CoordinatorParts};
-pub use error::CoordError;
+pub use coordinator::{BackupRetention, Coordinator};
+pub use error::ApiError;
+pub use subsystem::Clients;

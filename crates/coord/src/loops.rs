@@ -4,7 +4,6 @@
 mod announce;
 pub(crate) mod balance;
 mod channels;
-mod checks;
 pub(crate) mod gc;
 pub(crate) mod jobs;
 mod node_reachability;
@@ -32,7 +31,7 @@ use crate::milvus;
 pub(crate) fn add_all(coordinator: &Arc<Coordinator>, scope: &Arc<Scope>, loops: &mut Loops) {
     macro_rules! add {
         ($name:literal, $run:expr) => {
-            loops.add_on(coordinator.background(), $name, coordinator, scope, $run)
+            loops.add_on(&coordinator.background, $name, coordinator, scope, $run)
         };
     }
     // Loops that change collections, and what belongs to them.
@@ -67,7 +66,6 @@ pub(crate) fn add_all(coordinator: &Arc<Coordinator>, scope: &Arc<Scope>, loops:
     add_settled!("compaction", jobs::compaction::run);
     add_settled!("index", jobs::index::run);
     add_settled!("analysis", jobs::analyze::run);
-    add!("row-hashes", checks::run);
     add_outbound!(add, "milvus", milvus::session::run);
     add_outbound!(add_settled, "deltalog-copies", milvus::deltalogs::sweep);
     add_outbound!(

@@ -13,17 +13,16 @@ use quorate_meta::model::compaction::{KINDS, kind_name};
 use quorate_meta::pb::SealReason;
 use quorate_meta::plan::channel_balance::MoveReason;
 use quorate_runtime::metrics::{
-    Buckets, Counter, Declared, Histogram, JOB_SECONDS, Label, MILLISECONDS, Metric, Publisher,
-    declare,
+    Buckets, Counter, Histogram, JOB_SECONDS, Label, MILLISECONDS, Metric, Publisher, declare,
 };
 
-use crate::loops::jobs::JobKind;
-use crate::loops::jobs::analyze::AnalysisJobs;
-use crate::loops::jobs::compaction::CompactionJobs;
-use crate::loops::jobs::index::IndexBuilds;
-
-pub use cluster::of_cluster;
+pub use cluster::{declared, record_cluster};
 pub use flushes::Flushes;
+
+/// The kinds of job, as labels and log lines name them.
+pub(crate) const COMPACTION_JOB: &str = "compaction";
+pub(crate) const INDEX_JOB: &str = "index build";
+pub(crate) const ANALYSIS_JOB: &str = "analysis";
 
 /// From 64 KiB to 16 GiB.
 static SEGMENT_BYTES: Buckets = Buckets {
@@ -146,7 +145,7 @@ declare! {
         unit: "tries",
         question: "Do data nodes complete their jobs on the first attempt?",
         labels: [Label::known(&["task_type"], || {
-            vec![CompactionJobs::NAME, IndexBuilds::NAME, AnalysisJobs::NAME]
+            vec![COMPACTION_JOB, INDEX_JOB, ANALYSIS_JOB]
         })],
     });
 
@@ -190,22 +189,6 @@ declare! {
         question: "How many objects does garbage collection delete?",
         labels: [],
     });
-}
-
-/// All metrics of the coordinator, whoever publishes them.
-pub fn declared() -> impl Iterator<Item = &'static Declared> {
-    [
-        quorate_leadership::METRICS,
-        WHILE_LEADING,
-        quorate_backup::METRICS,
-        cluster::METRICS,
-        collections::METRICS,
-        flushes::METRICS,
-        garbage::METRICS,
-        quorate_etcd_server::METRICS,
-    ]
-    .into_iter()
-    .flatten()
 }
 
 fn seal_reasons() -> Vec<&'static str> {

@@ -39,7 +39,6 @@ pub(crate) use calls::{
     write_registration,
 };
 pub(crate) use from_keys::{SegmentKeys, decode, taken_index, taken_segment};
-pub(crate) use index_nodes::IndexSlots;
 pub(crate) use keys::{MilvusKeys, NodeSession, running_nodes, server_id, session_address, table};
 pub(crate) use messages::{CollectionInfo, FieldIndex, PartitionInfo, SegmentIndex};
 pub(crate) use nodes::MilvusNodes;

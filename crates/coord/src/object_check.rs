@@ -4,18 +4,16 @@
 mod file;
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicBool, Ordering};
 
-use parking_lot::Mutex;
-use quorate_meta::{RejectReason, SegmentId, State};
+use quorate_admin::alarm::Alarm;
+use quorate_meta::{RejectReason, SegmentId};
 use quorate_objects::LogPath;
 use quorate_rpc::proto::quorate::admin::{
     CheckObjectsRequest, CheckObjectsResponse, CollectionBytes, DamagedSegment,
 };
 
-use crate::alarm::Alarm;
 use crate::coordinator::Coordinator;
-use crate::error::{CoordError, Result};
+use crate::error::{ApiError, Result};
 use crate::leader::Scope;
 use crate::wire::path_of;
 
@@ -24,84 +22,6 @@ pub(crate) use file::{ExpectedFile, ExpectedSize, FileState, PARALLEL, examine_f
 /// A page ends after this many segments, or with the one that reaches this many files.
 const PAGE_SEGMENTS: usize = 256;
 const PAGE_FILES: usize = 2000;
-/// Most damaged segments that a leader remembers.
-const DAMAGED_MAX: usize = 10_000;
-
-/// What this leader has found.
-#[derive(Debug, Default)]
-pub(crate) struct ObjectFindings {
-    damaged: Mutex<BTreeMap<SegmentId, DamagedSegment>>,
-    /// Every segment was checked, and `damaged` had room for all findings.
-    is_complete: AtomicBool,
-    /// The previous leader had found damage, and this one has not checked every segment yet.
-    is_inherited: AtomicBool,
-}
-
-impl ObjectFindings {
-    /// The findings of a new leader. The state has its predecessor's alarms, but not the damaged segments.
-    pub fn inherited(state: &State) -> Self {
-        let mut alarms = state.noted_replicas().iter().flat_map(|note| &note.alarms);
-        Self {
-            is_inherited: alarms
-                .any(|it| it.name == Alarm::FilesMissing.name())
-                .into(),
-            ..Self::default()
-        }
-    }
-
-    /// Whether the damage that the previous leader found still has to be checked.
-    pub fn is_inherited(&self) -> bool {
-        self.is_inherited.load(Ordering::Relaxed)
-    }
-
-    /// What is wrong with a segment's files; empty if nothing is known.
-    pub fn problem(&self, segment: SegmentId) -> String {
-        self.damaged
-            .lock()
-            .get(&segment)
-            .map(|it| it.problem.clone())
-            .unwrap_or_default()
-    }
-
-    /// The damaged segments.
-    pub fn segments(&self) -> Vec<SegmentId> {
-        self.damaged.lock().keys().copied().collect()
-    }
-
-    /// Whether every segment was checked in this epoch.
-    pub fn is_complete(&self) -> bool {
-        self.is_complete.load(Ordering::Relaxed)
-    }
-
-    /// The text of the alarm.
-    pub fn alarm(&self) -> Option<String> {
-        let damaged = self.damaged.lock();
-        let Some(first) = damaged.values().next() else {
-            let text = "the previous leader found missing or truncated files, and this leader is checking them again";
-            return self.is_inherited().then(|| text.to_owned());
-        };
-        Some(format!(
-            "files of {} segment(s) are missing or truncated, so orphan deletion is suspended; segment {}: {}. \
-             `quorate check --objects` lists them",
-            damaged.len(),
-            first.segment_id,
-            first.problem
-        ))
-    }
-
-    fn replace(&self, checked: &[SegmentId], found: &[DamagedSegment]) {
-        let mut damaged = self.damaged.lock();
-        for id in checked {
-            damaged.remove(id);
-        }
-        for segment in found {
-            match damaged.len() < DAMAGED_MAX {
-                true => drop(damaged.insert(SegmentId(segment.segment_id), segment.clone())),
-                false => self.is_complete.store(false, Ordering::Relaxed),
-            }
-        }
-    }
-}
 
 impl Coordinator {
     /// Checks the next page of segments.
@@ -147,10 +67,7 @@ impl Coordinator {
                 .check_objects(CheckObjectsRequest { after_segment_id })
                 .await?;
             if page.next == 0 {
-                let findings = &scope.object_findings;
-                let has_room = findings.damaged.lock().len() < DAMAGED_MAX;
-                findings.is_complete.store(has_room, Ordering::Relaxed);
-                findings.is_inherited.store(false, Ordering::Relaxed);
+                scope.object_findings.end_full_check();
                 self.report_findings(scope);
                 return Ok(());
             }
@@ -230,20 +147,20 @@ impl Coordinator {
     /// Raises or clears the alarm.
     pub(crate) fn report_findings(&self, scope: &Scope) {
         if !scope.cancel.is_cancelled() {
-            self.alarms()
+            self.alarms
                 .set(Alarm::FilesMissing, scope.object_findings.alarm());
         }
     }
 
     async fn file_states(&self, files: Vec<ExpectedFile>) -> Result<BTreeMap<String, FileState>> {
         let objects = self.objects().ok_or_else(|| {
-            CoordError::Rejected(
+            ApiError::Rejected(
                 RejectReason::IllegalState,
                 "no object store is configured (quorate.objectStore.url)".into(),
             )
         })?;
         let states = examine_files(objects, files).await;
-        states.map_err(|error| CoordError::Internal(error.to_string()))
+        states.map_err(|error| ApiError::Internal(error.to_string()))
     }
 
     fn expected_files(&self, id: SegmentId) -> Result<Vec<ExpectedFile>> {

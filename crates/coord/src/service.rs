@@ -1,58 +1,42 @@
 //! Request handlers: each decodes a request, proposes a command or reads the state, and responds. They are plain
 //! methods of [`Coordinator`](crate::Coordinator), to which the server's gRPC services delegate.
 
-mod admin;
-mod annotations;
 mod answer;
 mod assign;
-mod audit;
 mod channels;
 mod cluster;
 pub(crate) mod collections;
 mod compaction;
 mod dropped;
-mod events;
 mod flush;
 mod gc;
 mod handoff;
 mod index;
 pub(crate) mod info;
+mod listings;
 mod measures;
 mod node_store;
 mod nodes;
 mod reasons;
-mod running_out;
 pub(crate) mod save;
 mod segment_state;
 mod statistics;
 mod system_info;
 mod ticks;
-mod time;
-mod tokens;
 
-pub use audit::trail_text;
 pub use handoff::HandoffStream;
-pub use running_out::Deadline;
-pub(crate) use system_info::NodeInfos;
-pub use system_info::resident_bytes;
 
 /// Limits on what one request may hold, explained in `docs/limits.md`.
 pub mod limits {
-    pub use quorate_etcd_server::RANGES_MAX;
-    pub use quorate_leadership::snapshots::SNAPSHOTS_MAX;
-
     pub use super::POSITIONS_MAX;
-    pub use super::answer::{LONG_ANSWERS_MAX, PART_BYTES_MAX};
+    pub use super::answer::LONG_ANSWERS_MAX;
     pub use super::assign::{GRANTED_MAX, IDS_MAX, ITEMS_MAX, TIMESTAMPS_MAX};
-    pub use super::audit::ACTIONS_PAGE_MAX;
     pub use super::channels::CHANNELS_WATCHED_MAX;
     pub use super::collections::{DIM_MAX, FIELDS_MAX, NAME_BYTES_MAX, SCHEMA_BYTES_MAX};
-    pub use super::events::EVENTS_PAGE_MAX;
     pub use super::handoff::WATCHES_MAX;
     pub use super::info::SEGMENTS_MAX;
     pub use super::save::{FILES_MAX, ROW_RANGES_MAX};
     pub use super::segment_state::DROPS_MAX;
-    pub use super::tokens::TOKEN_SECONDS_MAX;
     pub use crate::milvus::import::BULK_INSERTS_MAX;
 }
 
@@ -61,7 +45,7 @@ use quorate_meta::{DataNodeId, SegmentId};
 use quorate_rpc::proto::milvus::common::{self, MsgBase};
 use quorate_rpc::status;
 
-use crate::error::{CoordError, Result};
+use crate::error::{ApiError, Result};
 
 /// Most positions in one request, of segments or channels.
 pub const POSITIONS_MAX: usize = 10_000;
@@ -69,7 +53,7 @@ pub const POSITIONS_MAX: usize = 10_000;
 /// Refuses a request that names too many of something, because its cost grows with them.
 fn at_most(most: usize, count: usize, what: &str) -> Result<()> {
     if count > most {
-        return Err(CoordError::Invalid(format!(
+        return Err(ApiError::Invalid(format!(
             "{count} {what} in one request; at most {most} are allowed"
         )));
     }
@@ -90,6 +74,6 @@ pub(crate) fn source_of(base: Option<&MsgBase>) -> Option<DataNodeId> {
 fn taken_but(refused: Option<InvalidFact>) -> Result<common::Status> {
     match refused {
         None => Ok(status::ok()),
-        Some(problem) => Err(CoordError::Invalid(problem.to_string())),
+        Some(problem) => Err(ApiError::Invalid(problem.to_string())),
     }
 }

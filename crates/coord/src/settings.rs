@@ -5,9 +5,6 @@ mod work;
 
 use std::time::Duration;
 
-use quorate_backup::BackupSettings;
-use quorate_etcd_server::EtcdSettings;
-use quorate_leadership::LeadershipSettings;
 use quorate_meta::plan;
 use quorate_objects::ObjectStoreConfig;
 
@@ -23,16 +20,8 @@ pub struct Settings {
     pub policy: LeaderPolicy,
     /// Where the data nodes' files are, for garbage collection.
     pub object_store: ObjectStoreConfig,
-    /// The backup.
-    pub backup: BackupSettings,
-    /// The etcd server.
-    pub etcd: EtcdSettings,
     /// Whether this cluster is Milvus's DataCoord.
     pub mode: Mode,
-    /// Time between two comparisons of all rows with the other replicas.
-    pub compare_interval: Duration,
-    /// How often the leader checks that its lease still runs.
-    pub lease_check_interval: Duration,
     /// The roles of certificates, as data nodes get them; empty while callers need none.
     pub certificate_roles: String,
     /// This replica's DataCoord port; `None`: Milvus uses the client port.
@@ -53,17 +42,6 @@ impl Settings {
         match self.mode.milvus().map(|milvus| &milvus.datacoord_address) {
             Some(address) if !address.is_empty() => address.clone(),
             _ => self.datacoord_address(client_addr),
-        }
-    }
-
-    pub(crate) fn leadership(&self) -> LeadershipSettings {
-        LeadershipSettings {
-            proposals_max: self.policy.proposals_max,
-            propose_timeout: self.policy.propose_timeout,
-            clock_window: self.policy.clock_window,
-            clock_confirm: self.policy.clock_confirm,
-            id_window: self.policy.id_window,
-            lease_check_interval: self.lease_check_interval,
         }
     }
 }
@@ -87,18 +65,6 @@ pub struct LeaderPolicy {
     pub node_lease: Duration,
     /// How often data nodes renew it.
     pub node_heartbeat: Duration,
-    /// How far ahead timestamps are reserved on the log.
-    pub clock_window: Duration,
-    /// How long the clocks must show a jump before it counts as time (`quorate.clock.confirmTime`).
-    pub clock_confirm: Duration,
-    /// Ids reserved on the log at a time.
-    pub id_window: u64,
-    /// Commands that may wait to be proposed; more are rejected.
-    pub proposals_max: usize,
-    /// How long a request waits for its command to be applied.
-    pub propose_timeout: Duration,
-    /// How long request tokens are remembered.
-    pub token_ttl: Duration,
     /// Compactions.
     pub compaction: CompactionConfig,
     /// Index builds, and pauses after failures.
@@ -118,12 +84,6 @@ impl Default for LeaderPolicy {
             channel_notify_timeout: Duration::from_secs(5),
             node_lease: Duration::from_secs(5),
             node_heartbeat: Duration::from_secs(1),
-            clock_window: Duration::from_millis(500),
-            clock_confirm: Duration::from_secs(3600),
-            id_window: 10_000,
-            proposals_max: 8192,
-            propose_timeout: Duration::from_secs(5),
-            token_ttl: Duration::from_secs(600),
             compaction: CompactionConfig::default(),
             work: WorkConfig::default(),
             gc: GcConfig::default(),

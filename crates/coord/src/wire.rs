@@ -18,11 +18,6 @@ use quorate_rpc::proto::quorate::admin;
 
 pub(crate) use channel::{schema_of, watch_info};
 
-/// Bytes in hexadecimal.
-pub fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
 /// A stored position as Milvus's.
 pub fn to_position(position: &pb::Position) -> msg::MsgPosition {
     msg::MsgPosition {

@@ -12,6 +12,7 @@ use parking_lot::Mutex;
 use quorate_meta::byte_text::escape;
 use quorate_rpc::proto::quorate::keys::{GetActivityResponse, Watcher, Writer};
 use quorate_rpc::proto::quorate::peer::{ActivityRequest, ActivityResponse, LeaseClient};
+use quorate_runtime::millis;
 use tokio::time::Instant;
 
 use crate::server::EtcdServer;
@@ -100,7 +101,7 @@ impl EtcdServer {
                     .direct_ip
                     .map(|ip| ip.to_string())
                     .unwrap_or_default(),
-                age_ms: u64::try_from((now - *at).as_millis()).unwrap_or(u64::MAX),
+                age_ms: millis(now - *at),
             })
         };
         ActivityResponse {

@@ -4,7 +4,7 @@ use prost::Message;
 use quorate_etcd::log::answer::Answer;
 use quorate_etcd::log::command::Command as Change;
 use quorate_etcd::{EtcdRefusal, log};
-use quorate_leadership::{CoordError, Epoch};
+use quorate_leadership::{ApiError, Epoch};
 use quorate_meta::command::Command;
 use quorate_meta::pb;
 
@@ -52,5 +52,5 @@ pub async fn change_as_leader(epoch: &Epoch, change: Change) -> EtcdResult<Answe
 
 /// The error for an answer of apply that cannot be read, or does not fit the change.
 pub(crate) fn odd_answer() -> EtcdError {
-    CoordError::Unknown("cannot decode the result of applying the command".into()).into()
+    ApiError::Unknown("cannot decode the result of applying the command".into()).into()
 }

@@ -13,7 +13,7 @@ use quorate_rpc::headers::NOT_APPLIED;
 use quorate_rpc::status::not_applied;
 use tonic::{Code, Status};
 
-use quorate_leadership::CoordError;
+use quorate_leadership::ApiError;
 
 /// By this text clients know that a change of keys had no effect.
 const NEVER_LEFT: &str = "there is no connection available";
@@ -35,13 +35,13 @@ pub enum EtcdError {
     Refused(#[from] EtcdRefusal),
     /// The replica could not serve the call.
     #[error(transparent)]
-    Failed(#[from] CoordError),
+    Failed(#[from] ApiError),
 }
 
 /// Results of etcd's API.
 pub type EtcdResult<T> = std::result::Result<T, EtcdError>;
 
-impl From<EtcdError> for CoordError {
+impl From<EtcdError> for ApiError {
     fn from(error: EtcdError) -> Self {
         match error {
             EtcdError::Failed(error) => error,
@@ -56,14 +56,14 @@ impl EtcdError {
     pub fn to_grpc(&self) -> Status {
         match self {
             Self::Refused(refusal) => Status::new(Code::from(refusal.code()), refusal.text()),
-            Self::Failed(CoordError::NotLeader { .. } | CoordError::NotReady(_)) => {
+            Self::Failed(ApiError::NotLeader { .. } | ApiError::NotReady(_)) => {
                 not_applied(Status::unavailable(LEADER_CHANGED))
             }
-            Self::Failed(CoordError::Unknown(_)) => Status::unavailable(TIMED_OUT),
-            Self::Failed(CoordError::Overloaded(_)) => {
+            Self::Failed(ApiError::Unknown(_)) => Status::unavailable(TIMED_OUT),
+            Self::Failed(ApiError::Overloaded(_)) => {
                 not_applied(Status::resource_exhausted("etcdserver: too many requests"))
             }
-            Self::Failed(CoordError::ReadOnly(_)) => not_applied(Status::resource_exhausted(
+            Self::Failed(ApiError::ReadOnly(_)) => not_applied(Status::resource_exhausted(
                 "etcdserver: mvcc: database space exceeded",
             )),
             Self::Failed(other) => other.to_grpc(),
@@ -119,8 +119,8 @@ mod tests {
 
     #[test]
     fn only_a_change_that_had_no_effect_is_repeated_by_clients() {
-        let not_ready = CoordError::NotReady("an election".into());
-        let unknown = CoordError::Unknown("no quorum".into());
+        let not_ready = ApiError::NotReady("an election".into());
+        let unknown = ApiError::Unknown("no quorum".into());
         let cases = [
             (&not_ready, PUT, NEVER_LEFT),
             (&not_ready, RANGE, LEADER_CHANGED),
@@ -175,7 +175,7 @@ mod tests {
             let after = client_status(status, PUT);
             assert_eq!((after.code(), after.message().to_owned()), before);
         }
-        let full = EtcdError::from(CoordError::ReadOnly("the disk is nearly full".into()));
+        let full = EtcdError::from(ApiError::ReadOnly("the disk is nearly full".into()));
         let full = client_status(full.to_grpc(), PUT);
         let text = "etcdserver: mvcc: database space exceeded";
         assert_eq!(of(&full), (Code::ResourceExhausted, text));

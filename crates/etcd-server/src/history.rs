@@ -12,7 +12,7 @@ use crate::command::{decode_answer, odd_answer, to_command};
 use crate::error::EtcdResult;
 use crate::server::EtcdServer;
 use crate::server::Scope;
-use quorate_leadership::CoordError;
+use quorate_leadership::ApiError;
 
 /// How long a `physical` compaction may wait until all that it has forgotten is deleted.
 const DELETED_TIMEOUT: Duration = Duration::from_secs(600);
@@ -96,5 +96,5 @@ impl EtcdServer {
 
 fn not_deleted() -> super::EtcdError {
     let problem = "the history is compacted up to that revision, but not yet physically deleted";
-    CoordError::Unknown(problem.into()).into()
+    ApiError::Unknown(problem.into()).into()
 }

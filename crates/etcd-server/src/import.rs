@@ -6,12 +6,13 @@
 use futures::future::join_all;
 use quorate_etcd::log::command::Command as Change;
 use quorate_etcd::log::{Head, Import};
+use quorate_leadership::Consistency::Linearizable;
 use quorate_meta::RejectReason;
 
 use crate::command::{decode_answer, to_command};
 use crate::error::EtcdResult;
 use crate::server::EtcdServer;
-use quorate_leadership::CoordError;
+use quorate_leadership::ApiError;
 
 /// Most imports in one request: what one entry of the log takes.
 pub const IMPORTS_MAX: usize = 256;
@@ -41,10 +42,10 @@ impl EtcdServer {
     /// # Errors
     /// The store has keys or is at a later revision, or this replica does not lead.
     pub async fn begin_import(&self, revision: i64) -> EtcdResult<()> {
-        self.node.barrier().await?;
+        self.node.barrier(Linearizable).await?;
         let head = self.head()?;
         if let Some(obstacle) = obstacle(&head, revision) {
-            return Err(CoordError::Rejected(RejectReason::IllegalState, obstacle).into());
+            return Err(ApiError::Rejected(RejectReason::IllegalState, obstacle).into());
         }
         let nothing = Import {
             revision: head.revision,
@@ -61,7 +62,7 @@ impl EtcdServer {
     pub async fn import(&self, imports: Vec<Import>) -> EtcdResult<()> {
         if imports.len() > IMPORTS_MAX {
             let problem = format!("a request can contain at most {IMPORTS_MAX} imports");
-            return Err(CoordError::Invalid(problem).into());
+            return Err(ApiError::Invalid(problem).into());
         }
         let scope = self.scope()?;
         // They share an entry, in this order. If one is missing there, the next one does not fit.

@@ -6,7 +6,7 @@ mod leases;
 mod usage;
 
 use quorate_etcd::KeyBounds;
-use quorate_leadership::CoordError;
+use quorate_leadership::ApiError;
 use quorate_meta::byte_text::{escape, unescape};
 use quorate_meta::text::truncate;
 use quorate_rpc::status::not_applied;
@@ -83,7 +83,7 @@ fn denied(bounds: &KeyBounds) -> Status {
     )))
 }
 
-fn parse_key(text: &str) -> Result<Vec<u8>, CoordError> {
+fn parse_key(text: &str) -> Result<Vec<u8>, ApiError> {
     let problem = match unescape(text) {
         Some(key) if key.len() <= PREFIX_BYTES_MAX => return Ok(key),
         Some(_) => {
@@ -94,5 +94,5 @@ fn parse_key(text: &str) -> Result<Vec<u8>, CoordError> {
             truncate(text)
         ),
     };
-    Err(CoordError::Invalid(problem))
+    Err(ApiError::Invalid(problem))
 }

@@ -3,6 +3,7 @@
 use quorate_etcd::log::answer::Answer;
 use quorate_etcd::log::command::Command as Change;
 use quorate_etcd::{ReturnsKeys, Rows, api, log};
+use quorate_leadership::Consistency::Linearizable;
 
 use crate::command::{by, decode_answer, odd_answer};
 use crate::error::EtcdResult;
@@ -91,7 +92,7 @@ impl EtcdServer {
     /// The request breaks a rule of etcd's, or this replica does not lead.
     pub async fn txn(&self, who: &str, request: api::TxnRequest) -> EtcdResult<api::TxnResponse> {
         if quorate_etcd::only_reads(&request) {
-            self.node.barrier().await?;
+            self.node.barrier(Linearizable).await?;
             return self.read_txn(request).await;
         }
         let change = match self.check(Change::Txn(request))? {

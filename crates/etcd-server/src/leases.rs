@@ -15,7 +15,7 @@ use crate::command::odd_answer;
 use crate::error::{EtcdError, EtcdResult};
 use crate::server::EtcdServer;
 use crate::server::Scope;
-use quorate_leadership::CoordError;
+use quorate_leadership::ApiError;
 
 /// A random positive id for a lease. It may be taken already.
 fn any_id() -> i64 {
@@ -113,7 +113,7 @@ impl EtcdServer {
             Ok(prolonged) => prolonged,
             Err(_) => {
                 let problem = "the lease is being revoked, and no quorum is responding";
-                Err(CoordError::Unknown(problem.into()).into())
+                Err(ApiError::Unknown(problem.into()).into())
             }
         }
     }

@@ -14,7 +14,7 @@ use tokio::sync::Mutex;
 
 use super::{EtcdError, EtcdResult};
 use crate::server::EtcdServer;
-use quorate_leadership::CoordError;
+use quorate_leadership::ApiError;
 
 /// The number of the watch on a candidate's own key, and of that on the key it waits for.
 const OWN: i64 = 0;
@@ -55,7 +55,7 @@ impl EtcdServer {
         tokio::select! {
             was_first = self.queue(candidate, share) => was_first,
             () = self.node.stopping().cancelled() => {
-                Err(CoordError::NotReady("this replica is stopping".into()).into())
+                Err(ApiError::NotReady("this replica is stopping".into()).into())
             }
         }
     }
@@ -111,7 +111,7 @@ impl EtcdServer {
                 .await
             {
                 // Other reads come first. The candidate keeps its place.
-                Err(EtcdError::Failed(CoordError::Overloaded(_))) => {}
+                Err(EtcdError::Failed(ApiError::Overloaded(_))) => {}
                 queue => return Ok(shared.insert(queue?).place(candidate)),
             }
         }
@@ -123,7 +123,7 @@ fn follow(follower: &mut EventFollower, number: i64, keys: &WatchKeys) -> EtcdRe
         Ok(_) => Ok(()),
         Err(WatchMemoryExceeded) => {
             let problem = "the memory limit for watches on this connection or replica is reached";
-            Err(CoordError::Overloaded(problem.into()).into())
+            Err(ApiError::Overloaded(problem.into()).into())
         }
     }
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use arc_swap::{ArcSwap, ArcSwapOption};
 use quorate_etcd::Rows;
-use quorate_leadership::{CoordError, Epoch, Loops, Node, Subsystem};
+use quorate_leadership::{ApiError, Epoch, Loops, Node, Subsystem};
 use quorate_meta::command::Command;
 use quorate_meta::pb;
 use quorate_raft_store::ReadView;
@@ -59,7 +59,7 @@ impl Scope {
         &self,
         command: Command,
         only_deletes: bool,
-    ) -> Result<pb::Reply, CoordError> {
+    ) -> Result<pb::Reply, ApiError> {
         match only_deletes {
             true => self.epoch.propose_unfenced_essential(command).await,
             false => self.epoch.propose_unfenced(command).await,
@@ -117,7 +117,7 @@ impl EtcdServer {
 
     /// # Errors
     /// This replica does not lead, or does not serve yet.
-    pub(crate) fn scope(&self) -> Result<Arc<Scope>, CoordError> {
+    pub(crate) fn scope(&self) -> Result<Arc<Scope>, ApiError> {
         let scope = self.scope.load_full();
         scope.ok_or_else(|| self.node.not_leading())
     }
@@ -134,7 +134,7 @@ impl EtcdServer {
         let found = self.node.consensus().store().with_view(look);
         found.and_then(|found| found).map_err(|error| {
             let problem = format!("cannot read the etcd keyspace: {error}");
-            CoordError::Internal(problem).into()
+            ApiError::Internal(problem).into()
         })
     }
 
@@ -169,7 +169,7 @@ impl EtcdServer {
             Ok(Err(_)) | Err(_) => {
                 let problem =
                     format!("the limit of {RANGES_MAX} concurrent range reads is reached");
-                Err(CoordError::Overloaded(problem).into())
+                Err(ApiError::Overloaded(problem).into())
             }
         }
     }

@@ -20,8 +20,8 @@ use tonic::Status;
 
 use super::EtcdResult;
 use crate::server::EtcdServer;
-use quorate_leadership::CoordError;
-use quorate_leadership::snapshots::in_time;
+use quorate_leadership::ApiError;
+use quorate_leadership::snapshots::with_stall_timeout;
 
 /// Memory for keys that are sorted. More of them go into files.
 const SORTED_BYTES: usize = 64 << 20;
@@ -53,11 +53,11 @@ impl EtcdServer {
             let sorter = Sorter::new(SORTED_BYTES, Box::new(scratch));
             send(&EtcdRows(view), sorter, listener)
         });
-        let failed = |error: io::Error| CoordError::Internal(format!("snapshot: {error}"));
+        let failed = |error: io::Error| ApiError::Internal(format!("snapshot: {error}"));
         let messages = messages.await.map_err(failed)?;
         let lost = |error: io::Error| Status::data_loss(format!("snapshot: {error}"));
         let messages = messages.map(move |message| message.map_err(lost));
-        Ok(in_time(messages.boxed()))
+        Ok(with_stall_timeout(messages.boxed()))
     }
 }
 

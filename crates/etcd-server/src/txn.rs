@@ -9,6 +9,7 @@ use prost::Message;
 use quorate_etcd::log::answer::Answer;
 use quorate_etcd::log::command::Command as Change;
 use quorate_etcd::{EtcdRefusal, api, log};
+use quorate_leadership::Consistency::Linearizable;
 use quorate_meta::command::Command;
 use quorate_meta::pb;
 use quorate_raft_store::runtime::run_blocking;
@@ -17,7 +18,7 @@ use crate::command::{decode_answer, odd_answer};
 use crate::error::EtcdResult;
 use crate::kv::only_deletes;
 use crate::server::EtcdServer;
-use quorate_leadership::CoordError;
+use quorate_leadership::ApiError;
 
 /// How long the answer to a transaction may take.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(60);
@@ -71,14 +72,14 @@ impl EtcdServer {
             Err(_) => format!("building it took more than {ANSWER_TIMEOUT:?}"),
         };
         let problem = format!("the transaction was applied, but its response was lost: {lost}");
-        Err(CoordError::Unknown(problem).into())
+        Err(ApiError::Unknown(problem).into())
     }
 
     /// Refuses a transaction that could not be answered once it is carried out.
     async fn check_answerable(&self, request: &api::TxnRequest) -> EtcdResult<()> {
         if self.unanswerable(request)?.is_some() {
             // The rows here may be old.
-            self.node.barrier().await?;
+            self.node.barrier(Linearizable).await?;
             if let Some(refusal) = self.unanswerable(request)? {
                 return Err(refusal.into());
             }

@@ -25,7 +25,7 @@ use tonic::Status;
 
 use super::EtcdError;
 use crate::server::EtcdServer;
-use quorate_leadership::CoordError;
+use quorate_leadership::ApiError;
 
 use outgoing::{WatchSender, cancelled_status};
 use stream::WatchStream;
@@ -74,7 +74,7 @@ impl EventSource for Arc<EtcdServer> {
         match self.search(look).await {
             Ok(Ok((events, upto))) => Ok(Past::Events(events, upto)),
             Ok(Err(CompactedError(revision))) => Ok(Past::Compacted(revision)),
-            Err(EtcdError::Failed(CoordError::Overloaded(_))) => Ok(Past::Busy),
+            Err(EtcdError::Failed(ApiError::Overloaded(_))) => Ok(Past::Busy),
             Err(error) => Err(error.to_grpc()),
         }
     }

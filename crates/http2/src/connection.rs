@@ -21,13 +21,13 @@ use tower::Service;
 use crate::alive::{Due, KeepAlive};
 use crate::body::{Incoming, RequestBody};
 use crate::call::{self, BoxError, Sender};
+use crate::fast_path::{FastPath, FastRequest, Reply};
 use crate::frame::PREFACE;
 use crate::link::{Link, Part};
 use crate::protocol::{KEPT_CALLS_MAX, Protocol};
 use crate::reason::{Fault, Reason};
 use crate::settings::Settings;
 use crate::stream::{Arrived, Rest, Room, Running};
-use crate::whole::{Express, Reply, WholeRequest};
 
 /// Room for what one read brings. It grows for longer frames.
 const READ_BYTES: usize = 16 << 10;
@@ -52,7 +52,7 @@ pub enum ConnectionError {
     Silent,
 }
 
-/// Serves a connection until the client closes it, or until its calls have ended after `closing`. `express` may take
+/// Serves a connection until the client closes it, or until its calls have ended after `closing`. `fast_path` may take
 /// whole requests; all others go to the service, each in a task of its own.
 ///
 /// # Errors
@@ -61,7 +61,7 @@ pub async fn serve<I, S, B>(
     io: I,
     service: S,
     settings: Settings,
-    express: Option<Box<dyn Express>>,
+    fast_path: Option<Box<dyn FastPath>>,
     closing: impl Future<Output = ()>,
 ) -> Result<(), ConnectionError>
 where
@@ -90,7 +90,7 @@ where
         link,
         parts: Vec::new(),
         service,
-        express,
+        fast_path,
     };
     let end = poll_fn(|cx| {
         if closing.as_mut().poll(cx).is_ready() {
@@ -137,7 +137,7 @@ struct Connection<I, S> {
     /// Holds the parts of answers while they are taken.
     parts: Vec<(u32, Part)>,
     service: S,
-    express: Option<Box<dyn Express>>,
+    fast_path: Option<Box<dyn FastPath>>,
 }
 
 impl<I, S, B> Connection<I, S>
@@ -283,10 +283,10 @@ where
         let bytes = body.len();
         let mut request = Request::from_parts(head, body.freeze());
         if trailers.is_none()
-            && let Some(express) = &mut self.express
+            && let Some(fast_path) = &mut self.fast_path
         {
             let reply = Reply::new(self.link.clone(), stream);
-            match express.take(WholeRequest { request, reply }) {
+            match fast_path.take(FastRequest { request, reply }) {
                 None => {
                     self.link.note_read(bytes);
                     return self.protocol.attach(stream, Rest::Nowhere, None);

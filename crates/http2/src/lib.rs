@@ -2,7 +2,7 @@
 //!
 //! Work is batched: all frames from one read are processed before any request starts, and all ready responses are sent
 //! in one write. A port can also take complete requests on a fast path and serve them in batches across connections
-//! ([`Express`]).
+//! ([`FastPath`]).
 //!
 //! A request's `:authority` may be any string, because clients send whatever endpoint they were configured with. If it
 //! is not a valid host and port, it is passed to the service as the `host` header.
@@ -16,6 +16,7 @@ mod allowance;
 mod body;
 mod call;
 mod connection;
+mod fast_path;
 mod frame;
 #[cfg(fuzzing)]
 pub mod fuzzing;
@@ -31,11 +32,10 @@ mod settings;
 mod stream;
 #[cfg(test)]
 mod tests;
-mod whole;
 
 pub use body::{BodyError, RequestBody};
 pub use connection::{ConnectionError, serve};
+pub use fast_path::{FastPath, FastRequest, FastResponse, Reply};
 pub use frame::PREFACE;
 pub use reason::Reason;
 pub use settings::Settings;
-pub use whole::{Express, Reply, WholeRequest, WholeResponse};

@@ -10,8 +10,8 @@ use futures::task::AtomicWaker;
 use http::{HeaderMap, Request, StatusCode};
 use parking_lot::Mutex;
 
+use crate::fast_path::FastResponse;
 use crate::reason::Reason;
-use crate::whole::WholeResponse;
 
 /// Something of a call for its connection.
 #[derive(Debug)]
@@ -29,7 +29,7 @@ pub(crate) enum Part {
     /// The last part, too.
     Trailers(HeaderMap),
     /// All of an answer.
-    Whole(WholeResponse),
+    Whole(FastResponse),
     /// There is no answer, or no more of it.
     Reset(Reason),
     /// The service has read so many bytes of the request.

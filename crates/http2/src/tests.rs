@@ -20,7 +20,7 @@ use tokio::task::JoinHandle;
 use tower::service_fn;
 
 use crate::{
-    ConnectionError, Express, PREFACE, Reason, RequestBody, Settings, WholeRequest, WholeResponse,
+    ConnectionError, FastPath, FastRequest, FastResponse, PREFACE, Reason, RequestBody, Settings,
     serve,
 };
 
@@ -375,10 +375,10 @@ async fn a_client_that_takes_nothing_holds_little() {
 }
 
 /// Answers all calls that have come when it is told to.
-struct Together(mpsc::UnboundedSender<WholeRequest>);
+struct Together(mpsc::UnboundedSender<FastRequest>);
 
-impl Express for Together {
-    fn take(&mut self, call: WholeRequest) -> Option<WholeRequest> {
+impl FastPath for Together {
+    fn take(&mut self, call: FastRequest) -> Option<FastRequest> {
         if call.request.uri().path() == "/page" {
             return Some(call);
         }
@@ -393,31 +393,31 @@ impl Express for Together {
 async fn whole_calls_are_answered_together() {
     let (calls, mut taken) = mpsc::unbounded();
     let (io, server) = duplex(64 << 10);
-    let express: Option<Box<dyn Express>> = Some(Box::new(Together(calls)));
+    let fast_path: Option<Box<dyn FastPath>> = Some(Box::new(Together(calls)));
     tokio::spawn(serve(
         server,
         service_fn(echo),
         Settings::default(),
-        express,
+        fast_path,
         pending(),
     ));
     let mut client = connect(io).await;
     let mut waiting = Vec::new();
     for call in 0..5_u8 {
-        let (answer, mut sender) = client.send_request(post("/express"), false).unwrap();
+        let (answer, mut sender) = client.send_request(post("/fast_path"), false).unwrap();
         sender.send_data(Bytes::from(vec![call; 10]), true).unwrap();
         waiting.push(answer);
     }
     let head = Arc::new((StatusCode::OK, HeaderMap::new()));
     let last = Arc::new(trailers());
     for nth in 0..5 {
-        let call: WholeRequest = taken.next().await.unwrap();
+        let call: FastRequest = taken.next().await.unwrap();
         match nth {
             // The service answers this one,
             3 => call.reply.pass_on(call.request),
             // and nobody this one.
             4 => drop(call),
-            _ => call.reply.send(WholeResponse {
+            _ => call.reply.send(FastResponse {
                 head: head.clone(),
                 rest: Some((call.request.into_body(), last.clone())),
             }),

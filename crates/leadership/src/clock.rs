@@ -11,10 +11,11 @@ use quorate_meta::command::{Command, fenced};
 use quorate_meta::{Ts, pb};
 use quorate_planted::planted;
 use quorate_replica::clock::{Clocks, WallClocks};
+use quorate_runtime::millis;
 use tokio::sync::Notify;
 
 use super::physical::Physical;
-use crate::error::{CoordError, Result};
+use crate::error::{ApiError, Result};
 use crate::proposer::Proposer;
 
 /// How far the timestamps may run ahead of physical time when many are asked for.
@@ -96,7 +97,7 @@ impl TimestampAllocator {
     /// # Errors
     /// As for [`alloc`](Self::alloc).
     pub async fn persist_time(&self, age: Duration) -> Result<()> {
-        let age_ms = u64::try_from(age.as_millis()).unwrap_or(u64::MAX);
+        let age_ms = millis(age);
         if self.physical.now().ms_since(self.times.lock().bound) < age_ms {
             return Ok(());
         }
@@ -127,8 +128,8 @@ impl TimestampAllocator {
         let mut times = self.times.lock();
         let first = physical.max(Ts(times.last.0 + 1));
         let last = Ts(first.0.checked_add(u64::from(count.max(1)) - 1)?);
-        let in_time = last.ms() <= physical.ms() + LEAD_MS_MAX;
-        if last >= times.bound || !in_time {
+        let with_stall_timeout = last.ms() <= physical.ms() + LEAD_MS_MAX;
+        if last >= times.bound || !with_stall_timeout {
             return None;
         }
         times.last = last;
@@ -174,7 +175,7 @@ impl TimestampAllocator {
             // Too many were asked for: let physical time catch up rather than run away from it.
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
-        let window_ms = u64::try_from(self.window().as_millis()).unwrap_or(u64::MAX);
+        let window_ms = millis(self.window());
         let bound = self.physical.now().max(last).plus_ms(window_ms);
         let command = Command::AdvanceClock(pb::AdvanceClock { bound: bound.0 });
         let stamped = fenced(self.term, physical, command);
@@ -186,7 +187,7 @@ impl TimestampAllocator {
         };
         submitted?
             .into_reply()
-            .map_err(|(reason, detail)| CoordError::Rejected(reason, detail))?;
+            .map_err(|(reason, detail)| ApiError::Rejected(reason, detail))?;
         let mut times = self.times.lock();
         times.bound = times.bound.max(bound);
         Ok(())

@@ -14,7 +14,7 @@ use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
 use crate::clock::TimestampAllocator;
-use crate::error::{CoordError, Result};
+use crate::error::{ApiError, Result};
 use crate::ids::IdAllocator;
 use crate::loops::time::ClockWatch;
 use crate::node::Node;
@@ -101,7 +101,7 @@ impl Epoch {
         if leads {
             Ok(())
         } else {
-            Err(CoordError::NotReady("the leader lease has expired".into()))
+            Err(ApiError::NotReady("the leader lease has expired".into()))
         }
     }
 
@@ -219,7 +219,7 @@ impl Epoch {
         let record = Command::RecordAction(pb::RecordAction { who, what });
         let number = match self.propose_unfenced_essential(record).await {
             // The earliest feature levels have no audit trail.
-            Err(CoordError::Rejected(..)) => return Ok(()),
+            Err(ApiError::Rejected(..)) => return Ok(()),
             recorded => recorded?.id.unsigned_abs(),
         };
         let outcome = "done".into();
@@ -251,5 +251,5 @@ fn after_restore(state: &State, shown: WallClocks) -> Option<pb::Stamped> {
 fn accept(outcome: CommandOutcome) -> Result<pb::Reply> {
     outcome
         .into_reply()
-        .map_err(|(reason, detail)| CoordError::Rejected(reason, detail))
+        .map_err(|(reason, detail)| ApiError::Rejected(reason, detail))
 }

@@ -7,7 +7,7 @@ use quorate_rpc::status::{self, Code};
 
 /// Why a call was not answered as asked.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum CoordError {
+pub enum ApiError {
     /// Another replica leads, or none.
     #[error("{}", ConsensusError::NotLeader { hint: hint.clone() })]
     NotLeader {
@@ -32,24 +32,18 @@ pub enum CoordError {
     /// The request is invalid.
     #[error("{0}")]
     Invalid(String),
-    /// No index has the requested name.
-    #[error("index not found[indexName={0}]")]
-    IndexNotFound(String),
-    /// No index node can build an index of this type.
-    #[error("index type not supported[indexType={0}]")]
-    IndexNotSupported(String),
-    /// No such access token.
-    #[error("there is no token {0}; `quorate tokens list` shows the existing tokens")]
-    TokenNotFound(String),
-    /// A data node cannot be called under the address it gives.
-    #[error("{0}")]
-    Unreachable(String),
+    /// An object that the request names does not exist. The code is Milvus's for that kind of object, if it has one.
+    #[error("{1}")]
+    NotFound(Option<Code>, String),
+    /// Any other error that has a Milvus code of its own.
+    #[error("{1}")]
+    Failed(Code, String),
     /// Something failed inside this replica.
     #[error("internal error: {0}")]
     Internal(String),
 }
 
-impl CoordError {
+impl ApiError {
     /// The Milvus code for this error.
     pub fn code(&self) -> Code {
         match self {
@@ -57,11 +51,9 @@ impl CoordError {
             Self::Overloaded(_) => Code::TooManyRequests,
             Self::ReadOnly(_) => Code::ServiceResourceInsufficient,
             Self::Unknown(_) => Code::Timeout,
-            Self::Invalid(_) | Self::TokenNotFound(_) => Code::ParameterInvalid,
+            Self::Invalid(_) | Self::NotFound(None, _) => Code::ParameterInvalid,
             Self::Internal(_) => Code::ServiceInternal,
-            Self::IndexNotFound(_) => Code::IndexNotFound,
-            Self::IndexNotSupported(_) => Code::IndexNotSupported,
-            Self::Unreachable(_) => Code::NodeNotAvailable,
+            Self::NotFound(Some(code), _) | Self::Failed(code, _) => *code,
             Self::Rejected(reason, _) => match reason {
                 RejectReason::CollectionNotFound => Code::CollectionNotFound,
                 RejectReason::PartitionNotFound => Code::PartitionNotFound,
@@ -85,11 +77,10 @@ impl CoordError {
         )
     }
 
-    /// Whether something that the request names does not exist. `IndexNotFound` without a name means an empty list.
+    /// Whether something that the request names does not exist.
     pub fn is_not_found(&self) -> bool {
         match self {
-            Self::IndexNotFound(name) => !name.is_empty(),
-            Self::TokenNotFound(_) => true,
+            Self::NotFound(..) => true,
             Self::Rejected(reason, _) => matches!(
                 reason,
                 RejectReason::CollectionNotFound
@@ -118,7 +109,7 @@ impl CoordError {
                 status::not_applied(status::to_grpc(self.code(), text))
             }
             Self::Unknown(_) => tonic::Status::deadline_exceeded(text),
-            Self::TokenNotFound(_) => tonic::Status::not_found(text),
+            Self::NotFound(None, _) => tonic::Status::not_found(text),
             Self::Rejected(RejectReason::Exists, _) => tonic::Status::already_exists(text),
             _ => status::to_grpc(self.code(), text),
         }
@@ -130,7 +121,7 @@ impl CoordError {
     }
 }
 
-impl From<ConsensusError> for CoordError {
+impl From<ConsensusError> for ApiError {
     fn from(error: ConsensusError) -> Self {
         match error {
             ConsensusError::NotLeader { hint } => Self::NotLeader { hint },
@@ -143,4 +134,4 @@ impl From<ConsensusError> for CoordError {
 }
 
 /// Results of the coordinator.
-pub type Result<T> = std::result::Result<T, CoordError>;
+pub type Result<T> = std::result::Result<T, ApiError>;

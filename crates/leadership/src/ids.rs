@@ -6,7 +6,7 @@ use quorate_meta::command::{Command, fenced};
 use quorate_meta::{Ts, pb};
 use quorate_planted::planted;
 
-use crate::error::{CoordError, Result};
+use crate::error::{ApiError, Result};
 use crate::proposer::Proposer;
 
 /// Allocates the leader's ids for one epoch.
@@ -72,7 +72,7 @@ impl IdAllocator {
             .propose(fenced(self.term, now, command))
             .await?
             .into_reply()
-            .map_err(|(reason, detail)| CoordError::Rejected(reason, detail))?;
+            .map_err(|(reason, detail)| ApiError::Rejected(reason, detail))?;
         let (mut first, end) = (reply.id, reply.id + window as i64);
         if planted("reused-ids") && before == 0 {
             first -= window as i64;

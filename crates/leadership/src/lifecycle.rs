@@ -27,7 +27,7 @@ pub trait Subsystem: Send + Sync {
     fn begin_epoch(self: Arc<Self>, epoch: &Arc<Epoch>, loops: &mut Loops);
 
     /// Drops that state. The loops are cancelled afterwards.
-    fn end_epoch(&self);
+    fn end_epoch(&self) {}
 }
 
 struct Leading {

@@ -17,10 +17,10 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::clock_faults::ClockFaults;
+use crate::consistency::Consistency;
 use crate::epoch::Epoch;
-use crate::error::{CoordError, Result};
+use crate::error::{ApiError, Result};
 use crate::lifecycle::{self, Subsystem};
-use crate::own_state::{is_caught_up, staleness};
 use crate::proposer::Proposer;
 use crate::read_barriers::ReadBarriers;
 use crate::settings::LeadershipSettings;
@@ -156,8 +156,12 @@ impl Node {
         self.published.send_replace(());
     }
 
-    pub(crate) fn epoch(&self) -> Option<Arc<Epoch>> {
-        self.epoch.load_full()
+    /// The epoch in which this replica serves as the leader.
+    ///
+    /// # Errors
+    /// It is not the leader, or does not serve yet.
+    pub fn epoch(&self) -> Result<Arc<Epoch>> {
+        self.epoch.load_full().ok_or_else(|| self.not_leading())
     }
 
     /// The term in which this replica serves as the leader; none when it does not.
@@ -171,12 +175,12 @@ impl Node {
     }
 
     /// The error for a request that needs an epoch while there is none.
-    pub fn not_leading(&self) -> CoordError {
+    pub fn not_leading(&self) -> ApiError {
         match self.consensus.leader() {
             Some((id, _)) if id == self.consensus.node_id() => {
-                CoordError::NotReady("the leader is still starting or has lost its quorum".into())
+                ApiError::NotReady("the leader is still starting or has lost its quorum".into())
             }
-            leader => CoordError::NotLeader {
+            leader => ApiError::NotLeader {
                 hint: leader.map(|(_, member)| member.client_addr),
             },
         }
@@ -201,17 +205,25 @@ impl Node {
         self.consensus.store().machine().read()
     }
 
-    /// Waits until everything that was acknowledged before this call is applied here. Returns at once for a request that
-    /// may be served from this replica's [own state](crate::own_state).
+    /// Waits until the local state is as current as `consistency` requires.
     ///
     /// # Errors
-    /// This replica does not lead, or no quorum confirms it.
-    pub async fn barrier(&self) -> Result<()> {
+    /// The read is linearizable, and this replica is not the leader or no quorum confirms it.
+    pub async fn barrier(&self, consistency: Consistency) -> Result<()> {
         let is_unmarked = planted("unmarked-stale-answers") && self.consensus.leader().is_none();
-        if staleness().is_some() || is_caught_up() || is_unmarked {
+        if consistency != Consistency::Linearizable || is_unmarked {
             return Ok(());
         }
         self.reader.barrier().await
+    }
+
+    /// Locks the state after a [`barrier`](Self::barrier).
+    ///
+    /// # Errors
+    /// The barrier fails.
+    pub async fn read(&self, consistency: Consistency) -> Result<RwLockReadGuard<'_, State>> {
+        self.barrier(consistency).await?;
+        Ok(self.state())
     }
 
     /// Lets the caller read a snapshot until the permit is dropped.
@@ -221,7 +233,7 @@ impl Node {
     pub fn snapshot_permit(&self) -> Result<OwnedSemaphorePermit> {
         let permit = self.snapshots.clone().try_acquire_owned();
         permit.map_err(|_| {
-            CoordError::Overloaded(format!(
+            ApiError::Overloaded(format!(
                 "this replica is already streaming {SNAPSHOTS_MAX} snapshots"
             ))
         })

@@ -11,6 +11,7 @@ use parking_lot::Mutex;
 use quorate_meta::Ts;
 use quorate_meta::agreed_time::APART_MS;
 use quorate_replica::clock::{Clocks, WallClocks};
+use quorate_runtime::millis;
 use tokio::time::Instant;
 
 /// Smaller steps of a clock are no jumps: it was corrected, or runs too fast.
@@ -67,7 +68,7 @@ impl Physical {
     pub(super) fn now(&self) -> Ts {
         let mut pace = self.pace.lock();
         let (shown, now) = (self.clocks.wall_clocks(), self.clocks.instant());
-        let even_ms = pace.base_ms.saturating_add(ms(now - pace.base));
+        let even_ms = pace.base_ms.saturating_add(millis(now - pace.base));
         let behind_ms = ahead_ms(shown, even_ms);
         if behind_ms > 0 {
             (pace.base_ms, pace.base) = (even_ms + behind_ms, now);
@@ -137,10 +138,6 @@ impl Pace {
 fn ahead_ms(shown: WallClocks, even_ms: u64) -> u64 {
     let ahead_ms = shown.reached_ms.map_or(0, |ms| ms.saturating_sub(even_ms));
     if ahead_ms > APART_MS { 0 } else { ahead_ms }
-}
-
-fn ms(duration: Duration) -> u64 {
-    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
 #[cfg(test)]

@@ -29,7 +29,7 @@ use tokio::sync::{Mutex, mpsc, oneshot};
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 
-use crate::error::{CoordError, Result};
+use crate::error::{ApiError, Result};
 use crate::metrics;
 
 /// Most entries in flight.
@@ -65,7 +65,7 @@ impl Kind {
     /// Apply could not read the command.
     fn of(stamped: &pb::Stamped) -> Result<Self> {
         let change = etcd_change(stamped);
-        let change = change.map_err(|error| CoordError::Invalid(error.to_string()))?;
+        let change = change.map_err(|error| ApiError::Invalid(error.to_string()))?;
         Ok(match (&stamped.command, change) {
             (Some(Command::Etcd(_)), Some(change)) if is_wide(&change) => Self::ManyKeys,
             (Some(Command::Etcd(_)), _) => Self::Keys,
@@ -181,7 +181,7 @@ impl Proposer {
         }
         let bytes = stamped.encoded_len();
         if bytes > COMMAND_BYTES_MAX {
-            return Err(CoordError::Invalid(format!(
+            return Err(ApiError::Invalid(format!(
                 "the request needs a log entry of {bytes} bytes, but the maximum is {COMMAND_BYTES_MAX}: split it"
             )));
         }
@@ -195,15 +195,15 @@ impl Proposer {
         self.queue.try_send(waiting).map_err(|error| match error {
             mpsc::error::TrySendError::Full(_) => {
                 metrics::WRITES_REFUSED.with(["overload"]).increment(1);
-                CoordError::Overloaded("too many commands are waiting to be proposed".into())
+                ApiError::Overloaded("too many commands are waiting to be proposed".into())
             }
             mpsc::error::TrySendError::Closed(_) => {
-                CoordError::NotReady("this replica is stopping".into())
+                ApiError::NotReady("this replica is stopping".into())
             }
         })?;
         match tokio::time::timeout(self.timeout * 2, outcome).await {
             Ok(Ok(outcome)) => outcome,
-            Ok(Err(_)) | Err(_) => Err(CoordError::Unknown(
+            Ok(Err(_)) | Err(_) => Err(ApiError::Unknown(
                 "no result was received for the proposal; it may still be applied".into(),
             )),
         }
@@ -228,7 +228,7 @@ impl Proposer {
             ordinal: 0,
         };
         catch_unwind(AssertUnwindSafe(|| machine.read().dry_run(pos, stamped))).map_err(|_| {
-            CoordError::Internal("handling this request panicked; it was not proposed".into())
+            ApiError::Internal("handling this request panicked; it was not proposed".into())
         })
     }
 }
@@ -374,7 +374,7 @@ async fn propose_batch(proposing: Proposing, batch: Vec<Waiting>) {
                 }
                 None => answer_all(
                     answers,
-                    &CoordError::Unknown("cannot decode the result of applying the command".into()),
+                    &ApiError::Unknown("cannot decode the result of applying the command".into()),
                 ),
             }
         }
@@ -382,7 +382,7 @@ async fn propose_batch(proposing: Proposing, batch: Vec<Waiting>) {
     }
 }
 
-fn answer_all(answers: Vec<Answer>, error: &CoordError) {
+fn answer_all(answers: Vec<Answer>, error: &ApiError) {
     for answer in answers {
         let _ = answer.send(Err(error.clone()));
     }

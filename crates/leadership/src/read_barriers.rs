@@ -7,7 +7,7 @@ use quorate_runtime::tasks::run_restarting;
 use tokio::sync::{Mutex, mpsc, oneshot};
 use tokio::time::timeout;
 
-use crate::error::{CoordError, Result};
+use crate::error::{ApiError, Result};
 
 /// Readers of each kind that may wait; more are refused.
 const WAITING_MAX: usize = 16_384;
@@ -72,11 +72,11 @@ impl ReadBarriers {
 }
 
 async fn wait(queue: &mpsc::Sender<Reader>) -> Result<()> {
-    let stopping = || CoordError::NotReady("this replica is stopping".into());
+    let stopping = || ApiError::NotReady("this replica is stopping".into());
     let (reader, result) = oneshot::channel();
     queue.try_send(reader).map_err(|error| match error {
         mpsc::error::TrySendError::Full(_) => {
-            CoordError::Overloaded("too many reads are waiting".into())
+            ApiError::Overloaded("too many reads are waiting".into())
         }
         mpsc::error::TrySendError::Closed(_) => stopping(),
     })?;
@@ -91,7 +91,7 @@ async fn run(
     let mut waiting = waiting.lock().await;
     let mut readers = Vec::new();
     while gather(&mut waiting, &mut readers).await {
-        let result = consensus.barrier(timeout).await.map_err(CoordError::from);
+        let result = consensus.barrier(timeout).await.map_err(ApiError::from);
         for reader in readers.drain(..) {
             // The reader may have given up.
             let _ = reader.send(result.clone());

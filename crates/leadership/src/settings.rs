@@ -18,3 +18,16 @@ pub struct LeadershipSettings {
     /// How often the leader checks that its lease still runs.
     pub lease_check_interval: Duration,
 }
+
+impl Default for LeadershipSettings {
+    fn default() -> Self {
+        Self {
+            proposals_max: 8192,
+            propose_timeout: Duration::from_secs(5),
+            clock_window: Duration::from_millis(500),
+            clock_confirm: Duration::from_secs(3600),
+            id_window: 10_000,
+            lease_check_interval: Duration::from_millis(50),
+        }
+    }
+}

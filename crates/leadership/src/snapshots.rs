@@ -19,7 +19,7 @@ const AHEAD: usize = 1;
 const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Passes messages on, until the reader takes too long for one of them.
-pub fn in_time<T: Send + 'static>(
+pub fn with_stall_timeout<T: Send + 'static>(
     mut messages: BoxStream<'static, std::result::Result<T, Status>>,
 ) -> BoxStream<'static, std::result::Result<T, Status>> {
     let (sender, receiver) = mpsc::channel(AHEAD);

@@ -6,10 +6,10 @@ use quorate_meta::pb::TimeRow;
 use quorate_meta::{State, Ts};
 
 use crate::clock_gap::{ClockGap, SHORT_MS};
+use crate::consistency::Consistency;
 use crate::epoch::Epoch;
-use crate::error::{CoordError, Result};
+use crate::error::{ApiError, Result};
 use crate::node::Node;
-use crate::own_state::is_caught_up;
 
 /// The conversion at one moment.
 pub struct WallTimes {
@@ -72,13 +72,14 @@ impl Node {
     ///
     /// # Errors
     /// `NotLeader`: the clocks may have jumped, and only the leader knows since when.
-    pub fn wall_times(&self, state: &State) -> Result<WallTimes> {
-        if let Some(epoch) = self.epoch() {
+    pub fn wall_times(&self, state: &State, consistency: Consistency) -> Result<WallTimes> {
+        if let Ok(epoch) = self.epoch() {
             return Ok(WallTimes::of_leader(state, &epoch));
         }
         let times = WallTimes::of_state(state);
-        if is_caught_up() && self.clocks_ms().saturating_sub(times.now().ms()) > SHORT_MS {
-            return Err(CoordError::NotLeader { hint: None });
+        let lag_ms = self.clocks_ms().saturating_sub(times.now().ms());
+        if consistency == Consistency::CaughtUp && lag_ms > SHORT_MS {
+            return Err(ApiError::NotLeader { hint: None });
         }
         Ok(times)
     }

@@ -423,6 +423,7 @@ fn of_replica(directives: &str) -> String {
             "quorate_leadership",
             "quorate_etcd_server",
             "quorate_backup",
+            "quorate_admin",
         ] {
             if !directives.contains(other) {
                 all.push_str(&format!(",{other}={level}"));

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use quorate_raft_store::MemberId;
+use quorate_runtime::millis;
 use tokio::time::Instant;
 
 /// Where the time comes from.
@@ -33,9 +34,7 @@ impl Clocks for SystemClock {
     fn now_ms(&self) -> u64 {
         std::time::SystemTime::now()
             .duration_since(std::time::UNIX_EPOCH)
-            .map_or(0, |since| {
-                u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
-            })
+            .map_or(0, millis)
     }
 }
 
@@ -107,7 +106,7 @@ impl Clocks for MemberClocks {
             let fresh = others.values().filter(|(_, at)| at.elapsed() < HEARD);
             fresh
                 .map(|(wall_ms, at)| {
-                    let since_ms = u64::try_from(at.elapsed().as_millis()).unwrap_or(u64::MAX);
+                    let since_ms = millis(at.elapsed());
                     wall_ms.saturating_add(since_ms)
                 })
                 .collect()

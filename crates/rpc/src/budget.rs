@@ -23,6 +23,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::HeaderMap;
 use parking_lot::Mutex;
+use quorate_runtime::millis;
 use tokio::time::Instant;
 use tonic::Status;
 
@@ -81,12 +82,12 @@ impl CallBudget {
 
     /// Counts a small request that has come whole; none if there is no room for it. Without a caller, another replica
     /// forwards it.
-    pub fn share(&self, caller: Option<&Caller>, bytes: usize) -> Option<SmallShare> {
+    pub fn share(&self, caller: Option<&Caller>, bytes: usize) -> Option<FastShare> {
         let is_forwarded = caller.is_none();
         let patience_ms = self.patience_ms(is_forwarded);
         let share = BudgetShare::new(self.clone(), caller, is_forwarded, patience_ms, false);
         share.reserve_request(bytes).ok()?;
-        Some(SmallShare(share))
+        Some(FastShare(share))
     }
 
     /// Ends the calls of callers that make no progress. Never returns.
@@ -156,18 +157,18 @@ impl CallBudget {
     /// calls: it should disconnect its own callers before the leader ends their calls.
     fn patience_ms(&self, is_patient: bool) -> u64 {
         let patience = self.0.patience * if is_patient { 2 } else { 1 };
-        u64::try_from(patience.as_millis()).unwrap_or(u64::MAX)
+        millis(patience)
     }
 
     fn now_ms(&self) -> u64 {
-        u64::try_from(self.0.began.elapsed().as_millis()).unwrap_or(u64::MAX)
+        millis(self.0.began.elapsed())
     }
 }
 
 /// What a small call holds: its request until it is answered, and then the answer.
-pub struct SmallShare(Arc<BudgetShare>);
+pub struct FastShare(Arc<BudgetShare>);
 
-impl SmallShare {
+impl FastShare {
     /// The same answer. It counts until it is sent, and a caller that does not take a long one is disconnected.
     ///
     /// # Errors

@@ -8,21 +8,19 @@ mod lock_keys;
 mod overload;
 
 use std::sync::Arc;
-use std::task::{Context, Poll};
 use std::time::Duration;
 
-use futures::future::Either;
 use http::{HeaderMap, HeaderValue, Request, Response};
 use http_body_util::Full;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 use tonic::body::Body;
 use tonic::{Code as GrpcCode, Status};
-use tower::{Layer, Service, ServiceExt};
+use tower::{Service, ServiceExt};
 
 use crate::forward::{LeaderLocation, Leadership, deadline_of, parse_timeout, read_body};
+use crate::middleware::{Handling, HttpService, Middleware, defer, respond, take_ready};
 use crate::port::deadline_exceeded;
-use crate::ready::{Answering, take_ready};
 use crate::{Call, end_with, headers};
 pub use overload::OverloadLayer;
 
@@ -110,64 +108,37 @@ impl EtcdLayer {
     }
 }
 
-impl<S> Layer<S> for EtcdLayer {
-    type Service = Etcd<S>;
+crate::impl_layer!(EtcdLayer);
 
-    fn layer(&self, inner: S) -> Etcd<S> {
-        let layer = self.clone();
-        Etcd { inner, layer }
-    }
-}
-
-/// The service of [`EtcdLayer`].
-#[derive(Clone)]
-pub struct Etcd<S> {
-    inner: S,
-    layer: EtcdLayer,
-}
-
-impl<S> Service<Request<Body>> for Etcd<S>
-where
-    S: Service<Request<Body>, Response = Response<Body>> + Clone + Send + 'static,
-    S::Future: Send + 'static,
-    S::Error: Send + 'static,
-{
-    type Response = Response<Body>;
-    type Error = S::Error;
-    type Future = Either<std::future::Ready<Result<Response<Body>, S::Error>>, Answering<S::Error>>;
-
-    fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), S::Error>> {
-        self.inner.poll_ready(cx)
-    }
-
-    fn call(&mut self, request: Request<Body>) -> Self::Future {
+impl Middleware for EtcdLayer {
+    fn call<S: HttpService>(&self, inner: &mut S, request: Request<Body>) -> Handling<S> {
         let needs_leader = request.headers().get(HAS_LEADER);
         let needs_leader = needs_leader.is_some_and(|value| value == "true");
-        let errors = self.layer.errors;
-        if needs_leader && self.layer.is_without_leader() {
+        let errors = self.errors;
+        if needs_leader && self.is_without_leader() {
             let refusal = (errors.no_leader)();
-            return Either::Left(std::future::ready(Ok(refusal.into_http())));
+            return respond(refusal.into_http());
         }
         if Call::to(request.uri().path()).needs_leader() {
-            let inner = take_ready(&mut self.inner);
-            return Either::Right(Box::pin(until_led(self.layer.clone(), inner, request)));
+            let inner = take_ready(inner);
+            return defer(until_led(self.clone(), inner, request));
         }
-        let service = needs_leader.then(|| self.layer.service.clone());
+        let service = needs_leader.then(|| self.service.clone());
         let timeout = request
             .headers()
             .get("grpc-timeout")
             .and_then(parse_timeout);
         let deadline = timeout.map(|timeout| Instant::now() + timeout);
         let uri = request.uri().clone();
-        let answer = self.inner.call(request);
-        Either::Right(Box::pin(async move {
+        let answer = inner.call(request);
+        defer(async move {
             let answer = to_etcd_response(answer.await?, uri.path(), errors);
             let is_limited = service.is_some() || deadline.is_some();
             Ok(match is_limited && Call::to(uri.path()).answers_stream {
                 true => answer.map(|body| end_with(body, stream_end(service, deadline, errors))),
                 false => answer,
             })
-        }))
+        })
     }
 }
 

@@ -32,7 +32,7 @@ use crate::audit::{Audit, Auditor};
 use crate::calls::{AnsweredBy, Call, USUAL_TIMEOUT};
 use crate::channel;
 use crate::json::HttpUri;
-use crate::ready::take_ready;
+use crate::middleware::take_ready;
 use crate::relay::{call_of, message_of};
 use crate::stale::FromMemory;
 use crate::status::{Code, not_applied, to_grpc, with_leader};
@@ -154,7 +154,7 @@ impl ForwardLayer {
     ///
     /// # Errors
     /// As for any other forwarded request.
-    pub async fn forward_small(
+    pub async fn forward_fast(
         &self,
         leader: &Leader,
         caller: &Caller,

@@ -8,13 +8,10 @@ pub mod etcd;
 mod openapi;
 mod value;
 
-use std::future::ready;
 use std::sync::{Arc, OnceLock};
-use std::task::{Context, Poll};
 
 use bytes::Bytes;
 use call::{Unanswered, answered, call, framed, http_code, turn};
-use futures::future::Either;
 use futures::stream;
 use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, Uri, header, request};
 use http_body::Frame;
@@ -23,12 +20,11 @@ use prost_reflect::{DynamicMessage, MethodDescriptor};
 use serde_json::Value;
 use tonic::Status;
 use tonic::body::Body;
-use tower::{Layer, Service};
 
 use crate::budget::CallMemory;
 use crate::calls::{Call, Found, Route, find};
 use crate::codec::process_message;
-use crate::ready::{Answering, take_ready};
+use crate::middleware::{Handling, HttpService, Middleware, defer, pass, respond, take_ready};
 use crate::refusal::{is_grpc, over_http, resource_exhausted};
 use crate::status::Code;
 use crate::{headers, proto};
@@ -46,42 +42,18 @@ pub struct HttpUri(pub Uri);
 #[derive(Clone, Copy, Debug)]
 pub struct JsonLayer;
 
-impl<S> Layer<S> for JsonLayer {
-    type Service = Json<S>;
+crate::impl_layer!(JsonLayer);
 
-    fn layer(&self, inner: S) -> Json<S> {
-        Json(inner)
-    }
-}
-
-/// The service of [`JsonLayer`].
-#[derive(Clone, Debug)]
-pub struct Json<S>(S);
-
-impl<S> Service<Request<Body>> for Json<S>
-where
-    S: Service<Request<Body>, Response = Response<Body>> + Clone + Send + 'static,
-    S::Future: Send + 'static,
-    S::Error: Send + 'static,
-{
-    type Response = Response<Body>;
-    type Error = S::Error;
-    type Future = Either<S::Future, Answering<S::Error>>;
-
-    fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), S::Error>> {
-        self.0.poll_ready(cx)
-    }
-
-    fn call(&mut self, request: Request<Body>) -> Self::Future {
+impl Middleware for JsonLayer {
+    fn call<S: HttpService>(&self, inner: &mut S, request: Request<Body>) -> Handling<S> {
         if is_grpc(request.headers()) {
-            return Either::Left(self.0.call(request));
+            return pass(inner, request);
         }
-        let at_once = |answer| Either::Right(Box::pin(ready(Ok(answer))) as Answering<S::Error>);
         let path = request.uri().path();
         let asked = match find(request.method(), path) {
-            Found::Nothing => return Either::Left(self.0.call(request)),
-            Found::Document => return at_once(json(openapi::document().to_owned())),
-            Found::OtherMethods(methods) => return at_once(not_allowed(path, &methods)),
+            Found::Nothing => return pass(inner, request),
+            Found::Document => return respond(json(openapi::document().to_owned())),
+            Found::OtherMethods(methods) => return respond(not_allowed(path, &methods)),
             Found::Route(call, route, variables) => Asked {
                 call,
                 route,
@@ -89,8 +61,8 @@ where
                 variables,
             },
         };
-        let mut inner = take_ready(&mut self.0);
-        Either::Right(Box::pin(async move {
+        let mut inner = take_ready(inner);
+        defer(async move {
             let (head, body) = request.into_parts();
             let memory = head.extensions.get::<CallMemory>().cloned();
             let read = Read::default();
@@ -106,7 +78,7 @@ where
                 }
             };
             Ok(asked.answer_of(message, answer, memory).await)
-        }))
+        })
     }
 }
 

@@ -22,7 +22,7 @@ use hyper::server::conn::http1;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
 use quorate_http2::{BodyError, Settings};
-pub use quorate_http2::{Express, Reply, WholeRequest, WholeResponse};
+pub use quorate_http2::{FastPath, FastRequest, FastResponse, Reply};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::{AbortOnDropHandle, TaskTracker};
@@ -42,17 +42,17 @@ type BoxError = Box<dyn std::error::Error + Send + Sync>;
 type Answered = Result<Response<Body>, Infallible>;
 
 /// Makes what takes the whole requests of one caller.
-pub type ExpressFor = Arc<dyn Fn(&Caller) -> Box<dyn Express> + Send + Sync>;
+pub type FastPathFactory = Arc<dyn Fn(&Caller) -> Box<dyn FastPath> + Send + Sync>;
 
 /// Serves these connections until `closed`, and then until their calls have ended. [`server_settings`] has the settings.
-/// `express` is asked before the service.
+/// `fast_path` is asked before the service.
 ///
 /// [`server_settings`]: crate::channel::server_settings
 pub async fn serve_port<S>(
     connections: impl Stream<Item = ServerConnection>,
     service: S,
     settings: Settings,
-    express: Option<ExpressFor>,
+    fast_path: Option<FastPathFactory>,
     closed: CancellationToken,
 ) where
     S: Service<Request<Body>, Response = Response<Body>, Error = Infallible>
@@ -75,9 +75,9 @@ pub async fn serve_port<S>(
                 break;
             };
             let (service, settings) = (service.clone(), settings.clone());
-            let (express, closed) = (express.clone(), closed.clone());
+            let (fast_path, closed) = (fast_path.clone(), closed.clone());
             let line = connection.line().clone();
-            let serving = serve_connection(connection, service, settings, express, closed);
+            let serving = serve_connection(connection, service, settings, fast_path, closed);
             let serving = quorate_runtime::tasks::run_once("connection", serving);
             open.spawn(run_movable(line, serving.map(drop).boxed()));
         }
@@ -102,7 +102,7 @@ async fn serve_connection<S>(
     mut connection: ServerConnection,
     service: S,
     settings: Settings,
-    express: Option<ExpressFor>,
+    fast_path: Option<FastPathFactory>,
     closed: CancellationToken,
 ) where
     S: Service<Request<Body>, Response = Response<Body>, Error = Infallible>
@@ -121,14 +121,14 @@ async fn serve_connection<S>(
         return;
     };
     let name = caller.to_string();
-    let express = express.map(|express| express(&caller));
+    let fast_path = fast_path.map(|fast_path| fast_path(&caller));
     let service = CallerService {
         inner: service,
         caller,
     };
     let ended = if speaks_http2 {
         let closing = closed.cancelled_owned();
-        let served = quorate_http2::serve(connection, service, settings, express, closing).await;
+        let served = quorate_http2::serve(connection, service, settings, fast_path, closing).await;
         served.map_err(|error| error.to_string())
     } else {
         // Boxed, so that thousands of HTTP/2 connections do not reserve memory for it.
@@ -241,15 +241,15 @@ static END: LazyLock<Arc<HeaderMap>> = LazyLock::new(|| {
 });
 
 /// The complete answer to a gRPC call: its message, framed as in one, or a refusal.
-pub fn whole_answer(message: Result<Bytes, Status>) -> WholeResponse {
+pub fn fast_response(message: Result<Bytes, Status>) -> FastResponse {
     match message {
-        Ok(message) => WholeResponse {
+        Ok(message) => FastResponse {
             head: BEGIN.clone(),
             rest: Some((message, END.clone())),
         },
         Err(refusal) => {
             let (head, ()) = shorten(refusal.into_http::<()>()).into_parts();
-            WholeResponse {
+            FastResponse {
                 head: Arc::new((head.status, head.headers)),
                 rest: None,
             }

@@ -9,22 +9,20 @@
 //! that are being closed.
 
 use std::collections::VecDeque;
-use std::future::{Ready, ready};
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use futures::future::Either;
 use http::{HeaderValue, Request, Response, header};
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tonic::body::Body;
-use tower::{Layer, Service};
 
+use crate::middleware::{Handling, HttpService, Middleware, pass, respond};
 use crate::refusal;
 use crate::status::{Code, not_applied, to_grpc};
 use crate::tls::Caller;
@@ -226,42 +224,17 @@ impl AdmissionLayer {
     }
 }
 
-impl<S> Layer<S> for AdmissionLayer {
-    type Service = Placed<S>;
+crate::impl_layer!(AdmissionLayer);
 
-    fn layer(&self, inner: S) -> Placed<S> {
-        let must = self.must;
-        Placed { inner, must }
-    }
-}
-
-/// The service of [`AdmissionLayer`].
-#[derive(Clone, Debug)]
-pub struct Placed<S> {
-    inner: S,
-    must: fn(&Request<Body>) -> bool,
-}
-
-impl<S> Service<Request<Body>> for Placed<S>
-where
-    S: Service<Request<Body>, Response = Response<Body>>,
-{
-    type Response = Response<Body>;
-    type Error = S::Error;
-    type Future = Either<S::Future, Ready<Result<Response<Body>, S::Error>>>;
-
-    fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), S::Error>> {
-        self.inner.poll_ready(cx)
-    }
-
-    fn call(&mut self, request: Request<Body>) -> Self::Future {
+impl Middleware for AdmissionLayer {
+    fn call<S: HttpService>(&self, inner: &mut S, request: Request<Body>) -> Handling<S> {
         let caller = request.extensions().get::<Caller>();
         match caller.and_then(|caller| caller.line.seat()) {
             Some(place) if !place.admit(|| (self.must)(&request)) => {
                 let refusal = refuse(&request, &place.0.port.refusal);
-                Either::Right(ready(Ok(refusal)))
+                respond(refusal)
             }
-            _ => Either::Left(self.inner.call(request)),
+            _ => pass(inner, request),
         }
     }
 }

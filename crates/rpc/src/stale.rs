@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use http::HeaderValue;
 use http_body_util::BodyExt;
+use quorate_runtime::millis;
 use tonic::body::Body;
 use tonic::metadata::MetadataMap;
 
@@ -35,7 +36,7 @@ impl Staleness {
 
     /// Marks an answer, in its trailing metadata.
     pub fn mark_answer(self, mut answer: http::Response<Body>) -> http::Response<Body> {
-        let age_ms = u64::try_from(self.age.as_millis()).unwrap_or(u64::MAX);
+        let age_ms = millis(self.age);
         let marks = [
             (headers::STALE, HeaderValue::from(self.index)),
             (headers::STALE_AGE, HeaderValue::from(age_ms)),

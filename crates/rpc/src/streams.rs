@@ -3,16 +3,12 @@
 //! HTTP/2 limits the concurrent requests on a connection, and client libraries queue the rest. Streaming RPCs stay open
 //! indefinitely, so excess ones are rejected to leave capacity for unary requests.
 
-use std::pin::Pin;
-use std::task::{Context, Poll};
-
-use futures::future::Either;
-use http::{Request, Response};
+use http::Request;
 use http_body::Body as _;
 use http_body_util::BodyExt;
 use tonic::body::Body;
-use tower::{Layer, Service};
 
+use crate::middleware::{Handling, HttpService, Middleware, defer, pass, respond};
 use crate::refusal;
 use crate::status::{Code, not_applied, to_grpc};
 use crate::tls::Caller;
@@ -26,45 +22,14 @@ pub struct StreamLayer {
     pub is_stream: fn(&str) -> bool,
 }
 
-impl<S> Layer<S> for StreamLayer {
-    type Service = Streams<S>;
+crate::impl_layer!(StreamLayer);
 
-    fn layer(&self, inner: S) -> Streams<S> {
-        Streams {
-            inner,
-            layer: *self,
-        }
-    }
-}
-
-/// The service of [`StreamLayer`].
-#[derive(Clone, Debug)]
-pub struct Streams<S> {
-    inner: S,
-    layer: StreamLayer,
-}
-
-type Answering<E> = Pin<Box<dyn Future<Output = Result<Response<Body>, E>> + Send>>;
-
-impl<S> Service<Request<Body>> for Streams<S>
-where
-    S: Service<Request<Body>, Response = Response<Body>>,
-    S::Future: Send + 'static,
-    S::Error: Send + 'static,
-{
-    type Response = Response<Body>;
-    type Error = S::Error;
-    type Future = Either<S::Future, Answering<S::Error>>;
-
-    fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), S::Error>> {
-        self.inner.poll_ready(cx)
-    }
-
-    fn call(&mut self, request: Request<Body>) -> Self::Future {
-        let StreamLayer { most, is_stream } = self.layer;
+impl Middleware for StreamLayer {
+    fn call<S: HttpService>(&self, inner: &mut S, request: Request<Body>) -> Handling<S> {
+        let StreamLayer { most, is_stream } = *self;
         let caller = request.extensions().get::<Caller>();
         let Some(caller) = caller.filter(|_| is_stream(request.uri().path())) else {
-            return Either::Left(self.inner.call(request));
+            return pass(inner, request);
         };
         let Some(stream) = caller.line.open_stream(most) else {
             let why = format!(
@@ -73,10 +38,10 @@ where
             );
             let refused = not_applied(to_grpc(Code::TooManyRequests, why));
             let refused = refusal::resource_exhausted(refusal::is_grpc(request.headers()), refused);
-            return Either::Right(Box::pin(async { Ok(refused) }));
+            return respond(refused);
         };
-        let answer = self.inner.call(request);
-        Either::Right(Box::pin(async move {
+        let answer = inner.call(request);
+        defer(async move {
             let answer = answer.await?;
             if answer.body().is_end_stream() {
                 return Ok(answer);
@@ -89,7 +54,7 @@ where
                 })
             };
             Ok(answer.map(|body| Body::new(counted(body))))
-        }))
+        })
     }
 }
 
@@ -98,8 +63,10 @@ where
 mod tests {
     use std::convert::Infallible;
 
+    use http::Response;
     use http_body_util::Full;
     use tonic::{Code as GrpcCode, Status};
+    use tower::Layer;
     use tower::{ServiceExt, service_fn};
 
     use super::*;

@@ -1,15 +1,11 @@
 //! Adds the method, the service and the Quorate version to UNIMPLEMENTED responses; tonic alone sends only the code.
 
-use std::future::Future;
-use std::pin::Pin;
-use std::task::{Context, Poll};
-
 use http::HeaderValue;
 use tonic::Status;
 use tonic::body::Body;
-use tower::{Layer, Service};
 
 use crate::calls;
+use crate::middleware::{Handling, HttpService, Middleware, defer};
 
 /// A layer that puts a message into UNIMPLEMENTED answers that have none.
 pub fn unimplemented_layer(version: &'static str) -> UnimplementedLayer {
@@ -22,43 +18,14 @@ pub struct UnimplementedLayer {
     version: &'static str,
 }
 
-impl<S> Layer<S> for UnimplementedLayer {
-    type Service = Unimplemented<S>;
+crate::impl_layer!(UnimplementedLayer);
 
-    fn layer(&self, inner: S) -> Self::Service {
-        Unimplemented {
-            inner,
-            version: self.version,
-        }
-    }
-}
-
-/// The service of [`UnimplementedLayer`].
-#[derive(Clone, Debug)]
-pub struct Unimplemented<S> {
-    inner: S,
-    version: &'static str,
-}
-
-impl<S> Service<http::Request<Body>> for Unimplemented<S>
-where
-    S: Service<http::Request<Body>, Response = http::Response<Body>>,
-    S::Future: Send + 'static,
-{
-    type Response = S::Response;
-    type Error = S::Error;
-    type Future =
-        Pin<Box<dyn Future<Output = Result<http::Response<Body>, S::Error>> + Send + 'static>>;
-
-    fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
-        self.inner.poll_ready(cx)
-    }
-
-    fn call(&mut self, request: http::Request<Body>) -> Self::Future {
+impl Middleware for UnimplementedLayer {
+    fn call<S: HttpService>(&self, inner: &mut S, request: http::Request<Body>) -> Handling<S> {
         let uri = request.uri().clone();
         let version = self.version;
-        let answer = self.inner.call(request);
-        Box::pin(async move {
+        let answer = inner.call(request);
+        defer(async move {
             let response = answer.await?;
             if !is_bare_unimplemented(response.headers()) {
                 return Ok(response);

@@ -6,6 +6,7 @@ pub(crate) mod audit;
 pub(crate) mod browser;
 pub(crate) mod exposure;
 pub(crate) mod gate;
+pub(crate) mod layer;
 pub(crate) mod open_ports;
 
 use std::net::IpAddr;
@@ -30,7 +31,7 @@ const OPERATOR_TOKEN_BYTES_MIN: usize = 32;
 /// How long what was read from the operator token's file is used.
 const OPERATOR_TOKEN_AGE: Duration = Duration::from_secs(1);
 
-/// A request in any of the forms in which it reaches [`Host::admit`](crate::replica::host::Host::admit).
+/// A request in any of the forms in which it reaches [`Gate::authorize`](gate::Gate::authorize).
 pub(super) trait Credentials {
     /// Calls `check` with the extensions and headers that identify the client. The fast paths build these only when
     /// they are asked for.
@@ -43,16 +44,35 @@ impl<B> Credentials for http::Request<B> {
     }
 }
 
+impl<T> Credentials for tonic::Request<T> {
+    fn with_credentials<R>(&self, check: impl FnOnce(&Extensions, &HeaderMap) -> R) -> R {
+        check(self.extensions(), self.metadata().as_ref())
+    }
+}
+
+impl Credentials for (&Extensions, &HeaderMap) {
+    fn with_credentials<T>(&self, check: impl FnOnce(&Extensions, &HeaderMap) -> T) -> T {
+        check(self.0, self.1)
+    }
+}
+
+/// Whether one of Milvus's components sent a request: their clients add these headers.
+pub(crate) fn is_from_milvus(headers: &HeaderMap) -> bool {
+    ["serverid", "cluster"]
+        .into_iter()
+        .any(|header| headers.contains_key(header))
+}
+
 /// How a request was admitted.
 #[derive(Debug)]
-pub(super) enum Admitted {
+pub(super) enum Authorized {
     /// Roles are disabled.
     Unchecked,
-    /// By its client's role, with what [`Access::admit`] returned.
+    /// By its client's role, with what [`Access::authorize`] returned.
     Checked(Option<KeyBounds>),
 }
 
-impl Admitted {
+impl Authorized {
     /// The etcd keys that the client may use, if the method must check them.
     pub(super) fn keys(self) -> Option<KeyBounds> {
         match self {
@@ -120,24 +140,24 @@ impl std::fmt::Display for CallerIdentity {
 
 /// Why a caller is not let in.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum AccessRefusal {
+pub(super) enum AccessError {
     /// The caller did not identify itself, or not validly.
     Unauthenticated(String),
     /// No such token here; a replica that is behind may not have it yet.
     UnknownToken,
     /// The token has expired.
-    EndedToken(String),
+    ExpiredToken(String),
     /// No such token here, and this replica has not caught up with the others.
     Behind,
     /// The caller's role does not allow the call.
     Denied(String),
 }
 
-impl AccessRefusal {
+impl AccessError {
     /// The text for the caller.
     pub(super) fn text(&self) -> &str {
         match self {
-            Self::Unauthenticated(text) | Self::EndedToken(text) | Self::Denied(text) => text,
+            Self::Unauthenticated(text) | Self::ExpiredToken(text) | Self::Denied(text) => text,
             Self::Behind => {
                 "this replica is still catching up and does not recognize the token; try another replica"
             }
@@ -175,7 +195,7 @@ impl Access {
         tokens: &KnownTokens,
         extensions: &Extensions,
         headers: &HeaderMap,
-    ) -> Result<CallerIdentity, AccessRefusal> {
+    ) -> Result<CallerIdentity, AccessError> {
         let origin = call_origin::origin(extensions, headers);
         let address = origin.as_ref().and_then(|origin| origin.address);
         let is_open = origin
@@ -199,18 +219,18 @@ impl Access {
         })
     }
 
-    fn holder(&self, tokens: &KnownTokens, given: &str) -> Result<By, AccessRefusal> {
+    fn holder(&self, tokens: &KnownTokens, given: &str) -> Result<By, AccessError> {
         let given = hash(given);
         let Some(token) = tokens.get(&given) else {
             let operator = self.operator_token.as_ref();
             return if operator.is_some_and(|token| token.is(&given)) {
                 Ok(By::OperatorToken)
             } else {
-                Err(AccessRefusal::UnknownToken)
+                Err(AccessError::UnknownToken)
             };
         };
         if tokens.has_ended(token) {
-            return Err(AccessRefusal::EndedToken(format!(
+            return Err(AccessError::ExpiredToken(format!(
                 "the token {} has expired; an operator can create a new one with `quorate tokens create`",
                 token.name
             )));
@@ -220,13 +240,13 @@ impl Access {
 
     /// Lets a call through, or says why not. Returns the keys behind etcd's API that the caller may use; none for a call
     /// that does not [keep to them](Call::keeps_bounds).
-    pub(super) fn admit(
+    pub(super) fn authorize(
         &self,
         tokens: &KnownTokens,
         path: &str,
         extensions: &Extensions,
         headers: &HeaderMap,
-    ) -> Result<Option<KeyBounds>, AccessRefusal> {
+    ) -> Result<Option<KeyBounds>, AccessError> {
         let Call {
             open_to,
             keeps_bounds,
@@ -244,7 +264,7 @@ impl Access {
                 if keys.is_all() || keeps_bounds {
                     return Ok(keeps_bounds.then_some(keys));
                 }
-                return Err(AccessRefusal::Denied(format!(
+                return Err(AccessError::Denied(format!(
                     "{} requires an unrestricted role, but {identity} is a {role} only for keys with the prefix {}; \
                      an operator can create a token with `quorate tokens create --role {role}`, without --prefix",
                     name_of(path),
@@ -253,19 +273,19 @@ impl Access {
             }
             (Some((role, _)), _) => {
                 let found = format!("{identity} is a {role}");
-                return Err(AccessRefusal::Denied(needs(path, open_to, &found)));
+                return Err(AccessError::Denied(needs(path, open_to, &found)));
             }
             (None, By::Certificate(name, _)) => {
                 format!("the certificate {name:?} has no role (quorate.access.certificates)")
             }
             (None, _) => "the request has no token".to_owned(),
         };
-        Err(AccessRefusal::Unauthenticated(needs(path, open_to, &found)))
+        Err(AccessError::Unauthenticated(needs(path, open_to, &found)))
     }
 }
 
 /// Whether a token with this name and secret counts.
-pub(super) fn is_password(tokens: &KnownTokens, name: &str, secret: &str) -> bool {
+pub(super) fn is_valid_password(tokens: &KnownTokens, name: &str, secret: &str) -> bool {
     let token = tokens.get(&hash(secret));
     token.is_some_and(|token| token.name == name && !tokens.has_ended(token))
 }
@@ -293,7 +313,7 @@ fn name_of(path: &str) -> &str {
 }
 
 /// The token in the headers, if there is one.
-fn bearer(headers: &HeaderMap) -> Result<Option<&str>, AccessRefusal> {
+fn bearer(headers: &HeaderMap) -> Result<Option<&str>, AccessError> {
     let Some(value) = headers.get(header::AUTHORIZATION) else {
         return Ok(None);
     };
@@ -304,7 +324,7 @@ fn bearer(headers: &HeaderMap) -> Result<Option<&str>, AccessRefusal> {
     });
     let malformed = || {
         let text = "the authorization header contains no token; send `authorization: Bearer TOKEN`";
-        AccessRefusal::Unauthenticated(text.to_owned())
+        AccessError::Unauthenticated(text.to_owned())
     };
     token.map(Some).ok_or_else(malformed)
 }
@@ -372,12 +392,12 @@ mod tests {
         })
     }
 
-    fn admit(
+    fn authorize(
         access: &Access,
         path: &str,
         authorization: &str,
         name: &str,
-    ) -> Result<(), AccessRefusal> {
+    ) -> Result<(), AccessError> {
         let mut headers = HeaderMap::new();
         if !authorization.is_empty() {
             let value = HeaderValue::from_str(authorization).unwrap();
@@ -391,7 +411,7 @@ mod tests {
             was_asked: false,
             line: ConnectionHandle::default(),
         });
-        let admitted = access.admit(&KnownTokens::default(), path, &extensions, &headers);
+        let admitted = access.authorize(&KnownTokens::default(), path, &extensions, &headers);
         admitted.map(drop)
     }
 
@@ -399,7 +419,7 @@ mod tests {
     fn each_refusal_says_what_is_missing() {
         let access = access(None);
         let told = |path, authorization, name| {
-            let refusal = admit(&access, path, authorization, name).unwrap_err();
+            let refusal = authorize(&access, path, authorization, name).unwrap_err();
             refusal.text().to_owned()
         };
         assert!(told(GET, "", "").contains("Get is for the role reader, writer or operator"));
@@ -407,10 +427,10 @@ mod tests {
         assert!(told(DROP, "", "someone").contains("certificate \"someone\""));
         assert!(told(DROP, "Basic YTpi", "").contains("Bearer TOKEN"));
         assert_eq!(
-            admit(&access, DROP, "Bearer nonsense", "ops"),
-            Err(AccessRefusal::UnknownToken)
+            authorize(&access, DROP, "Bearer nonsense", "ops"),
+            Err(AccessError::UnknownToken)
         );
-        assert_eq!(admit(&access, DROP, "", "ops"), Ok(()));
+        assert_eq!(authorize(&access, DROP, "", "ops"), Ok(()));
     }
 
     #[test]
@@ -430,14 +450,14 @@ mod tests {
         };
         let admit = |path, name| {
             let tokens = KnownTokens::default();
-            access.admit(&tokens, path, &caller(name), &HeaderMap::new())
+            access.authorize(&tokens, path, &caller(name), &HeaderMap::new())
         };
         let keys = admit(PUT, "milvus").unwrap().unwrap();
         assert_eq!(keys.prefixes(), ["by-dev/"]);
         assert_eq!(admit(PUT, "ops"), Ok(Some(KeyBounds::all())));
         for path in [GET, "/etcdserverpb.Lease/LeaseLeases"] {
             let refusal = admit(path, "milvus").unwrap_err();
-            assert!(matches!(refusal, AccessRefusal::Denied(_)), "{path}");
+            assert!(matches!(refusal, AccessError::Denied(_)), "{path}");
             assert!(
                 refusal
                     .text()
@@ -450,6 +470,13 @@ mod tests {
     /// UPDATE_DOCS=1 writes the table again.
     #[test]
     fn the_documentation_says_who_may_call_what() {
+        const UNIMPLEMENTED: [&str; 5] = [
+            "/MemberAdd",
+            "/MemberRemove",
+            "/MemberUpdate",
+            "/MemberPromote",
+            "/Downgrade",
+        ];
         let path = "../../docs/security.md";
         let written = std::fs::read_to_string(path).unwrap();
         let methods = Call::all()
@@ -458,12 +485,19 @@ mod tests {
         let methods = methods.map(|call| ("", call));
         let pages = Call::pages().iter().map(|page| ("GET ", page));
         let rows = methods.chain(pages).map(|(verb, call)| {
-            let open_to = call.open_to.names();
+            let is_unimplemented = UNIMPLEMENTED.iter().any(|name| call.path.ends_with(name));
+            let open_to = match is_unimplemented {
+                true => "unimplemented".to_owned(),
+                false => call.open_to.names().to_string(),
+            };
             let short = call.path.rsplit_once('.').filter(|_| verb.is_empty());
             let name = short.map_or(call.path, |(_, name)| name);
             format!("| `{verb}{name}` | {open_to} |\n")
         });
-        let text = with_rows(&written, "| Method | Allowed roles |\n", rows);
+        let mut rows: Vec<String> = rows.collect();
+        // Both versions of the reflection service have the same short name.
+        rows.dedup();
+        let text = with_rows(&written, "| Method | Allowed roles |\n", rows.into_iter());
         if std::env::var_os("UPDATE_DOCS").is_some() {
             std::fs::write(path, &text).unwrap();
         }
@@ -479,11 +513,11 @@ mod tests {
         let bearer = format!("Bearer {secret}");
         let short = access(Some(file.path().into()));
         assert_eq!(
-            admit(&short, DROP, "Bearer short", ""),
-            Err(AccessRefusal::UnknownToken)
+            authorize(&short, DROP, "Bearer short", ""),
+            Err(AccessError::UnknownToken)
         );
         std::fs::write(file.path(), format!("{secret}\n")).unwrap();
         let good = access(Some(file.path().into()));
-        assert_eq!(admit(&good, DROP, &bearer, ""), Ok(()));
+        assert_eq!(authorize(&good, DROP, &bearer, ""), Ok(()));
     }
 }

@@ -9,6 +9,7 @@ mod calls;
 mod cluster;
 mod collection;
 mod disk;
+mod error;
 pub mod etcd;
 mod keys;
 mod kind;
@@ -25,10 +26,12 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use quorate_admin::AdminSettings;
 use quorate_backup::{BackupSettings, SnapshotConfig};
 use quorate_coord::milvus::MilvusConfig;
 use quorate_coord::settings::{LeaderPolicy, Settings};
 use quorate_etcd_server::EtcdSettings;
+use quorate_leadership::LeadershipSettings;
 use quorate_meta::text::format_duration;
 use quorate_objects::ObjectStoreConfig;
 use quorate_replica::RaftConfig;
@@ -38,11 +41,12 @@ use quorate_rpc::proto::quorate::peer::MemberAttributes;
 pub use access::AccessConfig;
 pub use calls::CallsConfig;
 pub use cluster::InitialCluster;
-pub(crate) use collection::in_numbers;
+pub(crate) use collection::normalize_properties;
 pub use disk::DiskConfig;
+pub use error::{ConfigError, Origin};
 pub use keys::{KEYS, Key, TakesEffect, milvus_keys};
 pub use running::{Changed, Running, Source};
-pub use source::{ConfigError, Loaded, Origin, Override, Setting, Unused, load, read};
+pub use source::{Loaded, Override, Setting, Unused, load, read};
 pub use variables::{is_stand_in, variable};
 
 /// A request is written into the log as a whole, and its history is kept.
@@ -97,6 +101,10 @@ pub struct Config {
     pub raft: RaftConfig,
     /// Limits and checks of this replica's disk.
     pub disk: DiskConfig,
+    /// Limits on proposals, and the windows of timestamps and IDs.
+    pub leadership: LeadershipSettings,
+    /// How long the request token of an annotation write is kept.
+    pub request_token_ttl: Duration,
     /// Segments, flush and channels.
     pub policy: LeaderPolicy,
     /// Where the data nodes' files are, for garbage collection.
@@ -136,6 +144,8 @@ impl Default for Config {
             calls: CallsConfig::default(),
             raft: RaftConfig::default(),
             disk: DiskConfig::default(),
+            leadership: LeadershipSettings::default(),
+            request_token_ttl: Duration::from_secs(600),
             policy: LeaderPolicy::default(),
             object_store: ObjectStoreConfig::default(),
             snapshot: SnapshotConfig::default(),
@@ -256,7 +266,7 @@ impl Config {
     }
 
     /// The problem if no data folder is set: a replica does not start without one.
-    pub(crate) fn missing_folder(&self) -> Option<&'static str> {
+    pub(crate) fn missing_directory(&self) -> Option<&'static str> {
         let is_missing = self.data_dir.as_os_str().is_empty();
         is_missing.then_some(
             "quorate.dataDir is not set; set it to the directory for the Raft log and the state",
@@ -271,13 +281,25 @@ impl Config {
         Settings {
             policy,
             object_store: self.object_store.clone(),
-            backup: self.backup(),
-            etcd: self.etcd.clone(),
             mode,
-            compare_interval: self.disk.scrub_interval,
-            lease_check_interval: self.raft.heartbeat,
-            certificate_roles: self.access.told_to_data_nodes(),
+            certificate_roles: self.access.roles_for_data_nodes(),
             datacoord_port: self.listen_datacoord.map(|address| address.port()),
+        }
+    }
+
+    /// The settings that the proposer and the leader's clock use.
+    pub fn leadership(&self) -> LeadershipSettings {
+        LeadershipSettings {
+            lease_check_interval: self.raft.heartbeat,
+            ..self.leadership.clone()
+        }
+    }
+
+    /// The settings that the administration subsystem uses.
+    pub fn admin(&self) -> AdminSettings {
+        AdminSettings {
+            check_interval: self.disk.scrub_interval,
+            request_token_ttl: self.request_token_ttl,
         }
     }
 

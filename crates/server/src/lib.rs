@@ -7,6 +7,7 @@
 mod access;
 pub mod config;
 pub mod console;
+mod error;
 mod etcd;
 mod grpc;
 pub mod limits;
@@ -21,7 +22,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::LocalBoxFuture;
-use quorate_replica::consensus::StartError;
 use quorate_rpc::tls;
 use quorate_runtime::tasks::run_restarting;
 use tokio::sync::Notify;
@@ -29,83 +29,21 @@ use tokio_util::sync::CancellationToken;
 
 use access::exposure;
 pub use config::prerequisites::missing;
+pub use error::ServerError;
 pub use membership::recovery;
-use membership::{bootstrap, removal};
+use membership::{Membership, bootstrap, removal};
+use monitor::Monitor;
 pub use ports::BoundPorts;
 use process::open_files;
 pub use process::{threads, watchdog};
 use replica::host::Host;
 use replica::reload;
+pub use replica::subsystems::Subsystems;
 
 use crate::config::Running;
 
 /// How long stopping may take in all.
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// Why a replica failed to start or stopped.
-#[derive(Debug, thiserror::Error)]
-pub enum ServerError {
-    /// The data directory is in use, belongs to another cluster, or was written by a newer release.
-    #[error(transparent)]
-    DataDir(#[from] quorate_raft_store::DataDirError),
-    /// Log or state can't be opened.
-    #[error(transparent)]
-    Open(#[from] quorate_raft_store::OpenError),
-    /// A port can't be opened.
-    #[error(
-        "cannot listen on {address} ({purpose}): {source}{}",
-        listen_advice(source)
-    )]
-    Listen {
-        /// The address.
-        address: std::net::SocketAddr,
-        /// The purpose of the port.
-        purpose: &'static str,
-        /// The operating system error.
-        source: std::io::Error,
-    },
-    /// Threads can't be started.
-    #[error("cannot start threads: {0}")]
-    Threads(std::io::Error),
-    /// TLS is missing, or its files can't be used.
-    #[error("{0}")]
-    Security(String),
-    /// The cluster has removed this member.
-    #[error("{0}")]
-    Removed(String),
-    /// The replica's data cannot be trusted.
-    #[error("{0}")]
-    OutOfService(String),
-    /// The object store's settings can't be used.
-    #[error(transparent)]
-    ObjectStore(#[from] quorate_objects::BinlogError),
-    /// A recovery from a lost quorum failed.
-    #[error(transparent)]
-    Recovery(Box<recovery::RecoveryError>),
-    /// Raft rejected its settings.
-    #[error("invalid Raft settings: {0}")]
-    Raft(String),
-    /// The replica stopped because of a fatal error.
-    #[error("this replica has stopped: {0}; see the log for details")]
-    Stopped(String),
-}
-
-fn listen_advice(error: &std::io::Error) -> &'static str {
-    match error.kind() {
-        std::io::ErrorKind::AddrInUse => "; is another process using the port?",
-        std::io::ErrorKind::AddrNotAvailable => "; use an address of this machine, or 0.0.0.0",
-        _ => "",
-    }
-}
-
-impl From<StartError> for ServerError {
-    fn from(error: StartError) -> Self {
-        match error {
-            StartError::Settings(problem) => Self::Raft(problem),
-            StartError::Stopped(reason) => Self::Stopped(reason),
-        }
-    }
-}
 
 /// Runs a replica until `stop`, or until it fails. `ready` gets the bound addresses; each notification of `hangups`
 /// reloads settings and certificates.
@@ -137,7 +75,7 @@ async fn serve(
         .await
         .map_err(|error| ServerError::Recovery(Box::new(error)))?;
     let (listening, _runtimes, host) = loop {
-        let left = monitor::room_left(&folder);
+        let left = monitor::free_bytes_in(&folder);
         match open(&settings).await {
             // A service manager would soon give up restarting this process.
             Err(ServerError::Open(error)) if error.is_out_of_space() => {
@@ -150,13 +88,14 @@ async fn serve(
         }
         tokio::select! {
             () = stop.cancelled() => return Ok(()),
-            () = monitor::wait_more_room(&folder, left) => {}
+            () = monitor::wait_for_disk_space(&folder, left) => {}
         }
     };
     exposure::log_reach(host.config());
     ready(&listening);
+    let monitor = Monitor::new(host.clone(), Membership::new(host.clone()));
     let closed = CancellationToken::new();
-    let mut sockets = tokio::spawn(listening.serve(host.clone(), closed.clone()));
+    let mut sockets = tokio::spawn(listening.serve(monitor.clone(), closed.clone()));
     let renewed = Arc::new(Notify::new());
     let certificates = || {
         let all = host.security().credentials();
@@ -170,7 +109,7 @@ async fn serve(
         never = run_restarting("settings", || reload::watch(&host, &hangups, &renewed)) => match never {},
         never = run_restarting("bootstrap", || bootstrap::initial::run(&host)) => match never {},
         never = host.threads().sample_delays() => match never {},
-        reason = monitor::run(&host) => Err(ServerError::OutOfService(reason)),
+        reason = monitor::run(&monitor) => Err(ServerError::OutOfService(reason)),
         reason = quorate_runtime::tasks::wait_for_lost_task() => Err(ServerError::Stopped(reason)),
         ended = &mut sockets => Err(ServerError::Stopped(match ended {
             Ok(reason) => reason.unwrap_or_default(),
@@ -184,7 +123,7 @@ async fn serve(
         tracing::info!("some connections were still open at shutdown");
     }
     if matches!(outcome, Err(ServerError::Stopped(_)))
-        && let Some(reason) = monitor::damaged(&host).await
+        && let Some(reason) = monitor::find_corruption(&host).await
     {
         return Err(ServerError::OutOfService(reason));
     }
@@ -200,6 +139,7 @@ async fn open(
     let listening = BoundPorts::bind(&config).await?;
     let runtimes = threads::Runtimes::start().map_err(ServerError::Threads)?;
     let host = Host::open(settings.clone(), runtimes.handles(), files)?;
+    monitor::prepare_reserve(host.data_dir().path(), &config.disk);
     host.start_member().await?;
     Ok((listening, runtimes, host))
 }

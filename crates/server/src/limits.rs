@@ -2,9 +2,12 @@
 //!
 //! Each limit is a constant next to the check that enforces it. Add a row here for every new check.
 
+use quorate_admin::{ACTIONS_PAGE_MAX, EVENTS_PAGE_MAX, TOKEN_SECONDS_MAX};
 use quorate_coord::service::limits::*;
 use quorate_etcd::{COMPARED_KEYS_MAX, QUOTAS_MAX, READ_ROWS_MAX};
-use quorate_etcd_server::{ENTRIES_MAX, IMPORTS_MAX, STREAM_WATCHES_MAX};
+use quorate_etcd_server::{ENTRIES_MAX, IMPORTS_MAX, RANGES_MAX, STREAM_WATCHES_MAX};
+use quorate_leadership::PART_BYTES_MAX;
+use quorate_leadership::snapshots::SNAPSHOTS_MAX;
 use quorate_meta::command::COMMAND_BYTES_MAX;
 use quorate_meta::decide::limits::{
     ACCESS_TOKENS_MAX, ACTIONS_MAX, CHANNELS_MAX, COMPACTION_SEGMENTS_MAX, EVENTS_MAX,

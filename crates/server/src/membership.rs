@@ -6,3 +6,28 @@ pub(crate) mod changes;
 pub(crate) mod existing_backup;
 pub mod recovery;
 pub(crate) mod removal;
+
+use std::sync::Arc;
+
+use tokio::sync::Mutex;
+
+use crate::replica::host::Host;
+
+/// Serializes the membership changes that this replica makes as the leader.
+pub(crate) struct Membership {
+    host: Arc<Host>,
+    /// Held during a change.
+    changing: Mutex<()>,
+    /// Held while a replica joins and while the feature level rises: it must not rise past what that replica supports.
+    feature_level: Mutex<()>,
+}
+
+impl Membership {
+    pub(crate) fn new(host: Arc<Host>) -> Arc<Self> {
+        Arc::new(Self {
+            host,
+            changing: Mutex::default(),
+            feature_level: Mutex::default(),
+        })
+    }
+}

@@ -5,13 +5,11 @@ pub(crate) mod requests;
 
 use std::path::Path;
 
-use quorate_coord::alarm::Alarm;
+use quorate_admin::alarm::Alarm;
 use quorate_rpc::proto::quorate::admin::StatusResponse;
 use quorate_runtime::metrics::{
     Counter, Declared, Gauge, Histogram, Label, Metric, Publisher, SECONDS, declare,
 };
-
-use crate::monitor::HealthReport;
 
 /// The runtimes of a replica, as metrics name them.
 pub(crate) const THREADS: [&str; 3] = ["raft", "requests", "background"];
@@ -57,7 +55,7 @@ declare! {
     });
 
     /// Refused calls: the caller is `unknown`, or its `role` does not allow the call.
-    pub(crate) static CALLERS_REFUSED: Counter<1> = Counter::new(Metric {
+    pub(crate) static CLIENTS_REJECTED: Counter<1> = Counter::new(Metric {
         name: "quorate_callers_refused_total",
         text: "Requests rejected because the client is unauthenticated or its role does not permit them",
         publisher: Publisher::Replica,
@@ -68,7 +66,7 @@ declare! {
     });
 
     /// Calls that were answered from this replica's own state.
-    pub(crate) static STALE_ANSWERS: Counter = Counter::new(Metric {
+    pub(crate) static STALE_RESPONSES: Counter = Counter::new(Metric {
         name: "quorate_stale_answers_total",
         text: "Requests served from a replica's local state, without a leader",
         publisher: Publisher::Replica,
@@ -172,9 +170,13 @@ declare! {
 pub(crate) fn declared() -> impl Iterator<Item = &'static Declared> {
     [
         METRICS,
+        requests::METRICS,
         quorate_runtime::tasks::METRICS,
         quorate_runtime::stderr::METRICS,
         quorate_raft_store::METRICS,
+        quorate_leadership::METRICS,
+        quorate_etcd_server::METRICS,
+        quorate_backup::METRICS,
     ]
     .into_iter()
     .flatten()
@@ -214,11 +216,11 @@ pub(crate) fn log_size(entries: u64, bytes: u64) {
 }
 
 /// Publishes the health of a replica.
-pub(crate) fn health(health: &HealthReport) {
-    READY.set(flag(health.is_ready()));
-    HAS_LEADER.set(flag(health.has_leader));
+pub(crate) fn health(is_ready: bool, has_leader: bool, alarms: &[(Alarm, String)]) {
+    READY.set(flag(is_ready));
+    HAS_LEADER.set(flag(has_leader));
     for alarm in Alarm::ALL {
-        let is_on = health.alarms.iter().any(|(on, _)| *on == alarm);
+        let is_on = alarms.iter().any(|(on, _)| on == alarm);
         ALARM.with([alarm.name()]).set(flag(is_on));
     }
 }

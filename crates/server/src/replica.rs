@@ -1,25 +1,30 @@
 //! A cluster member: the Raft node and the coordinator, running on the log and state in the data directory.
 
+mod activity;
 pub(crate) mod disk;
+pub(crate) mod health;
 pub(crate) mod host;
 pub(crate) mod leader_requests;
 pub(crate) mod lost_entries;
 pub(crate) mod markers;
-pub(crate) mod read_queue;
 pub(crate) mod reads;
 pub(crate) mod reload;
 pub(crate) mod resolved_peers;
+pub(crate) mod subsystems;
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use quorate_coord::alarm::Alarms;
-use quorate_coord::leader::Scope;
+use quorate_admin::Admin;
+use quorate_admin::alarm::Alarms;
+use quorate_backup::Backup;
 use quorate_coord::milvus::GrpcRootCoord;
 use quorate_coord::outbound::GrpcDataNodes;
 use quorate_coord::outbound::objects::{Objects, StoredObjects};
-use quorate_coord::{Coordinator, CoordinatorParts};
+use quorate_coord::{Clients, Coordinator};
+use quorate_etcd_server::EtcdServer;
+use quorate_leadership::{Epoch, Node};
 use quorate_raft_store::{DataDir, DataDirIdentity, LogMonitor, Member, Options};
 use quorate_replica::clock::MemberClocks;
 use quorate_replica::consensus::{Consensus, ConsensusParts};
@@ -31,17 +36,21 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::ServerError;
-use super::monitor::ReplicaHealth;
 use crate::config::Config;
 use crate::config::tls::PortSecurity;
-use crate::monitor::backup;
 use crate::process::threads::Handles;
+use health::ReplicaHealth;
 use lost_entries::find_lost_entries;
+use reads::ReadQueue;
+use subsystems::Subsystems;
 
 /// How long a stopping leader waits for its successor.
 const HANDOVER: Duration = Duration::from_secs(1);
 /// How long a stopping leader goes on so that others can catch up.
 const CATCH_UP: Duration = Duration::from_secs(3);
+
+/// How long a stopping replica tries to archive its last entries.
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How long a leader's entries may wait for a majority before that counts as a fault. A disk can take that long.
 const STALL: Duration = Duration::from_secs(3);
@@ -54,7 +63,8 @@ pub(super) struct Replica {
     identity: DataDirIdentity,
     /// Whether the cluster had been formed when this replica started.
     was_formed: bool,
-    coordinator: Arc<Coordinator>,
+    subsystems: Subsystems,
+    reads: ReadQueue,
     clocks: Arc<MemberClocks>,
     /// The commit index when a leader was first heard from. Once it is applied here, this replica has caught up.
     committed: OnceLock<u64>,
@@ -70,8 +80,6 @@ pub(super) struct Replica {
     log_floor: Arc<watch::Sender<u64>>,
     health: ReplicaHealth,
     links: GrpcLinks,
-    /// Held during a test restore of the backup.
-    verifying: tokio::sync::Mutex<()>,
 }
 
 impl Replica {
@@ -107,7 +115,7 @@ impl Replica {
             own: identity.node_id,
             options: security.peers.clone(),
             raft: threads.raft.clone(),
-            requests: threads.calls.clone(),
+            requests: threads.requests.clone(),
             resolved: resolved_peers::read(data_dir.path()),
         });
         let monitor = log.monitor();
@@ -140,18 +148,22 @@ impl Replica {
             .tls
             .clone()
             .filter(|_| config.listen_datacoord.is_none());
-        let coordinator = {
-            let _calls = threads.calls.enter();
-            Coordinator::start(CoordinatorParts {
-                settings: config.coordinator(),
+        let clients = Clients {
+            data_nodes: Arc::new(GrpcDataNodes::new(node_tls, threads.background.clone())),
+            root_coord: Arc::new(GrpcRootCoord::default()),
+            objects,
+        };
+        let subsystems = {
+            let _requests = threads.requests.enter();
+            let background = &threads.background;
+            Subsystems::start(
+                config,
                 consensus,
-                clocks: clocks.clone(),
-                data_nodes: Arc::new(GrpcDataNodes::new(node_tls, threads.background.clone())),
-                root_coord: Arc::new(GrpcRootCoord::default()),
-                objects,
+                clocks.clone(),
+                clients,
                 alarms,
-                background: threads.background.clone(),
-            })
+                background,
+            )
         };
         tracing::info!(
             cluster = identity.cluster_id,
@@ -163,7 +175,8 @@ impl Replica {
         Ok(Self {
             identity,
             was_formed,
-            coordinator,
+            subsystems,
+            reads: ReadQueue::default(),
             clocks,
             committed: OnceLock::new(),
             leader_heard: Mutex::new(started),
@@ -174,7 +187,6 @@ impl Replica {
             log_floor,
             health: ReplicaHealth::default(),
             links,
-            verifying: tokio::sync::Mutex::default(),
         })
     }
 
@@ -188,7 +200,7 @@ impl Replica {
 
     /// Records the same of a replica that leads: whatever its log has is committed, or soon will be.
     fn note_own_lead(&self) {
-        let consensus = self.coordinator.consensus();
+        let consensus = self.consensus();
         if consensus.leading_term().is_some() {
             self.note_leader(Some(consensus.last_log().1));
         }
@@ -206,10 +218,10 @@ impl Replica {
     /// Raft alone does not show this: a leader without its quorum still calls itself one, and sends heartbeats to the
     /// members that are left.
     pub(super) fn served_ago(&self) -> Option<Duration> {
-        let consensus = self.coordinator.consensus();
-        let serves = |scope: Arc<Scope>| scope.check_lease().is_ok();
+        let consensus = self.consensus();
+        let serves = |epoch: Arc<Epoch>| epoch.check_lease().is_ok();
         let is_served = match consensus.leader().map(|(id, _)| id) {
-            Some(own) if own == self.identity.node_id => self.coordinator.scope().is_ok_and(serves),
+            Some(own) if own == self.identity.node_id => self.node().epoch().is_ok_and(serves),
             Some(leader) => {
                 consensus.follows_leader()
                     && self
@@ -218,7 +230,7 @@ impl Replica {
                         .is_some_and(|peer| peer.problem().is_none())
                     && !self
                         .health
-                        .is_leaderless(leader, self.coordinator.applied_index())
+                        .is_leaderless(leader, self.node().applied_index())
             }
             None => false,
         };
@@ -230,7 +242,7 @@ impl Replica {
 
     /// Why requests cannot be forwarded to the leader that this replica follows, if they cannot.
     pub(super) fn leader_problem(&self) -> Option<String> {
-        let consensus = self.coordinator.consensus();
+        let consensus = self.consensus();
         let (leader, _) = consensus
             .leader()
             .filter(|_| self.leader_heard.lock().elapsed() < consensus.timing().election_max)?;
@@ -248,7 +260,7 @@ impl Replica {
     ///
     /// Heartbeats do not show this: a member answers them although its disk hangs, or its log has a gap.
     pub(super) fn is_stalled(&self) -> bool {
-        let consensus = self.coordinator.consensus();
+        let consensus = self.consensus();
         let mut unconfirmed = self.unconfirmed.lock();
         *unconfirmed = consensus.uncommitted_since().map(|committed| {
             let before = unconfirmed.filter(|(index, _)| *index == committed);
@@ -257,7 +269,7 @@ impl Replica {
         if let Some((_, since)) = *unconfirmed {
             return since.elapsed() >= STALL;
         }
-        let applied = self.coordinator.applied_index();
+        let applied = self.node().applied_index();
         let leader = consensus.leader().map(|(id, _)| id);
         leader.is_some_and(|leader| self.health.is_stalled(leader, applied))
     }
@@ -293,13 +305,9 @@ impl Replica {
         &self.links
     }
 
-    pub(super) fn verifying(&self) -> &tokio::sync::Mutex<()> {
-        &self.verifying
-    }
-
     /// This replica's addresses in the list of members, if it is in it.
     pub(super) fn listed_address(&self) -> Option<Member> {
-        let mut members = self.coordinator.consensus().members().into_iter();
+        let mut members = self.consensus().members().into_iter();
         let own = members.find(|(id, _)| *id == self.identity.node_id);
         own.map(|(_, member)| member)
     }
@@ -324,15 +332,35 @@ impl Replica {
     }
 
     pub(super) fn is_formed(&self) -> bool {
-        self.was_formed || self.coordinator.consensus().is_initialized()
+        self.was_formed || self.consensus().is_initialized()
     }
 
     pub(super) fn identity(&self) -> &DataDirIdentity {
         &self.identity
     }
 
+    pub(super) fn node(&self) -> &Arc<Node> {
+        &self.subsystems.node
+    }
+
+    pub(super) fn etcd(&self) -> &Arc<EtcdServer> {
+        &self.subsystems.etcd
+    }
+
+    pub(super) fn backup(&self) -> &Arc<Backup> {
+        &self.subsystems.backup
+    }
+
+    pub(super) fn admin(&self) -> &Arc<Admin> {
+        &self.subsystems.admin
+    }
+
     pub(super) fn coordinator(&self) -> &Arc<Coordinator> {
-        &self.coordinator
+        &self.subsystems.coordinator
+    }
+
+    pub(super) fn consensus(&self) -> &Consensus {
+        self.node().consensus()
     }
 
     /// The wall clocks of all replicas, as far as they are known.
@@ -344,15 +372,14 @@ impl Replica {
     /// not matter.
     pub(super) fn is_caught_up(&self) -> bool {
         self.note_own_lead();
-        let applied = self.coordinator.consensus().store().applied();
-        let applied = applied.log_id.map_or(0, |id| id.index);
+        let applied = self.node().applied_index();
         let committed = self.committed.get();
         committed.is_some_and(|committed| applied >= *committed)
     }
 
     /// While this replica leads, waits until the others can go on without it, but not for long.
     pub(super) async fn wait_dispensable(&self) {
-        let consensus = self.coordinator.consensus();
+        let consensus = self.consensus();
         if !consensus.wait_dispensable(CATCH_UP).await {
             tracing::warn!(
                 "there is no quorum without this replica: other replicas are down or still catching up"
@@ -363,9 +390,9 @@ impl Replica {
     /// Stops serving as leader, hands leadership over, and stops Raft. If the stop `is_orderly`, so that the data can be
     /// trusted, it archives the last entries, unless another replica leads and does that.
     pub(super) async fn stop(&self, is_orderly: bool) {
-        let is_follower = matches!(self.coordinator.node().leader(), LeaderLocation::There(_));
-        self.coordinator.stop().await;
-        let consensus = self.coordinator.consensus();
+        let is_follower = matches!(self.node().leader(), LeaderLocation::There(_));
+        self.node().stop().await;
+        let consensus = self.consensus();
         consensus.explain_handover("it is shutting down");
         if consensus.leading_term().is_some()
             && let Some(target) = consensus.transfer_to_successor().await
@@ -374,8 +401,20 @@ impl Replica {
             tracing::info!(target = target.0, done, "leadership transferred");
         }
         if is_orderly && !is_follower {
-            backup::flush(self).await;
+            self.flush_backup().await;
         }
         consensus.shutdown().await;
+    }
+
+    /// Archives a stopping replica's last entries, which may have no next leader to do it.
+    async fn flush_backup(&self) {
+        let problem = match tokio::time::timeout(FLUSH_TIMEOUT, self.backup().flush()).await {
+            Ok(Ok(())) => return,
+            Ok(Err(error)) => error.to_string(),
+            Err(_) => format!("the target did not respond within {FLUSH_TIMEOUT:?}"),
+        };
+        tracing::warn!(
+            "the backup may lack the last writes, so keep this data directory: {problem}"
+        );
     }
 }

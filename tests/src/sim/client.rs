@@ -4,8 +4,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use quorate_coord::{CoordError, Coordinator};
+use quorate_coord::ApiError;
 use quorate_raft_store::MemberId;
+use quorate_server::Subsystems;
 use tokio::time::Instant;
 
 use super::replica::{Cluster, NoAnswer, Served, client_addr};
@@ -19,9 +20,9 @@ pub enum Outcome<T> {
     /// Surely without effect.
     Fail,
     /// Refused by a rule of the domain, and no earlier attempt can have had an effect.
-    Refused(CoordError),
+    Refused(ApiError),
     /// Refused by a rule of the domain after an attempt with an unknown outcome.
-    RefusedLate(CoordError),
+    RefusedLate(ApiError),
     /// Unknown.
     Info,
 }
@@ -95,8 +96,8 @@ impl Session {
     ) -> Outcome<T>
     where
         T: Send + 'static,
-        F: Fn(Arc<Coordinator>) -> Fut + Send + Sync,
-        Fut: Future<Output = Result<T, CoordError>> + Send + 'static,
+        F: Fn(Arc<Subsystems>) -> Fut + Send + Sync,
+        Fut: Future<Output = Result<T, ApiError>> + Send + 'static,
     {
         let world = &self.cluster.world;
         let deadline = Instant::now() + patience;
@@ -116,7 +117,7 @@ impl Session {
             let mut pause = world.between(Duration::from_millis(10), Duration::from_millis(60));
             match answer {
                 Ok(served) => return Outcome::Ok(served),
-                Err(NoAnswer::Error(CoordError::NotLeader { hint })) => {
+                Err(NoAnswer::Error(ApiError::NotLeader { hint })) => {
                     if let Some(leader) = hint.and_then(|address| self.of_address(&address)) {
                         next = leader;
                         pause = Duration::from_millis(1);
@@ -124,11 +125,11 @@ impl Session {
                 }
                 Err(
                     NoAnswer::Refused
-                    | NoAnswer::Error(CoordError::NotReady(_) | CoordError::Overloaded(_)),
+                    | NoAnswer::Error(ApiError::NotReady(_) | ApiError::Overloaded(_)),
                 ) => {}
                 Err(
                     NoAnswer::Silence
-                    | NoAnswer::Error(CoordError::Unknown(_) | CoordError::Internal(_)),
+                    | NoAnswer::Error(ApiError::Unknown(_) | ApiError::Internal(_)),
                 ) => {
                     touched = true;
                     if repeat == Repeat::IfUntouched {

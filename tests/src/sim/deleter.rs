@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use quorate_leadership::Consistency::Linearizable;
 use quorate_rpc::proto::quorate::node::GetCoverageRequest;
 use quorate_rpc::proto::quorate::oracle::AllocTimestampRequest;
 
@@ -66,7 +67,7 @@ impl Deleter {
             .session
             .ask("coverage", PATIENCE, Repeat::Always, |c| {
                 let request = request.clone();
-                async move { c.get_coverage(request).await }
+                async move { c.coordinator.get_coverage(request, Linearizable).await }
             })
             .await;
         let answer = answer.ok()?.value;
@@ -129,7 +130,9 @@ impl Deleter {
         let stamp = self
             .session
             .ask("timestamp", PATIENCE, Repeat::Always, |c| async move {
-                c.alloc_timestamp(AllocTimestampRequest { count: 1 }).await
+                c.coordinator
+                    .alloc_timestamp(AllocTimestampRequest { count: 1 })
+                    .await
             })
             .await;
         let Some(ts) = stamp.ok().map(|served| served.value.first) else {

@@ -1,6 +1,7 @@
 //! An operator who drains data nodes and undrains them again.
 
 use quorate_jepsen::history::{Call, Outcome as End};
+use quorate_leadership::Consistency::Linearizable;
 use quorate_rpc::proto::quorate::admin::{DrainNodeRequest, Node, UndrainNodeRequest};
 
 use super::client::Repeat;
@@ -37,7 +38,11 @@ impl Client {
             .op(
                 Call::Other("list-nodes"),
                 Repeat::Always,
-                |c| async move { c.list_nodes(Default::default()).await },
+                |c| async move {
+                    c.coordinator
+                        .list_nodes(Default::default(), Linearizable)
+                        .await
+                },
                 |_, _| End::Ok,
             )
             .await;
@@ -49,7 +54,7 @@ impl Client {
         self.op(
             Call::Other("drain"),
             Repeat::Always,
-            |c| async move { c.drain_node(request).await },
+            |c| async move { c.coordinator.drain_node(request).await },
             |_, _| End::Ok,
         )
         .await;
@@ -60,7 +65,7 @@ impl Client {
         self.op(
             Call::Other("undrain"),
             Repeat::Always,
-            |c| async move { c.undrain_node(request).await },
+            |c| async move { c.coordinator.undrain_node(request).await },
             |_, _| End::Ok,
         )
         .await;

@@ -108,7 +108,7 @@ impl Clients {
         while Instant::now() < deadline {
             let listed = session
                 .ask("leases", CALM, Repeat::Always, |c| async move {
-                    c.etcd().lease_leases().await.map_err(definite)
+                    c.etcd.lease_leases().await.map_err(definite)
                 })
                 .await;
             left = listed.ok().map(|served| served.value.leases.len());
@@ -160,7 +160,7 @@ async fn compact(client: &Client, revision: u64) {
                 revision,
                 physical: false,
             };
-            c.etcd().compact(request).await.map_err(definite)
+            c.etcd.compact(request).await.map_err(definite)
         })
         .await;
 }

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use quorate_coord::CoordError;
+use quorate_coord::ApiError;
+use quorate_leadership::Consistency::Linearizable;
 use quorate_meta::invariants;
 use quorate_raft_store::MemberId;
 use quorate_rpc::proto::quorate::admin::GetCheckRequest;
@@ -42,7 +43,7 @@ pub(super) async fn every_replica_serves(cluster: &Arc<Cluster>) {
         for hop in 0..2 {
             match one_of_each(cluster, to).await {
                 Ok(()) => break,
-                Err(NoAnswer::Error(CoordError::NotLeader { hint: Some(hint) })) if hop == 0 => {
+                Err(NoAnswer::Error(ApiError::NotLeader { hint: Some(hint) })) if hop == 0 => {
                     let ids = cluster.ids();
                     to = ids
                         .into_iter()
@@ -64,16 +65,19 @@ async fn one_of_each(cluster: &Arc<Cluster>, to: MemberId) -> Result<(), NoAnswe
     let key = "calm".to_owned();
     cluster
         .call(PLACE, to, "calm", CALL, |c| async move {
-            c.alloc_id(AllocIdRequest { count: 1 }).await?;
-            c.alloc_timestamp(AllocTimestampRequest { count: 1 })
+            c.coordinator.alloc_id(AllocIdRequest { count: 1 }).await?;
+            c.coordinator
+                .alloc_timestamp(AllocTimestampRequest { count: 1 })
                 .await?;
             let put = PutRequest {
                 key: key.clone(),
                 ..PutRequest::default()
             };
-            c.put(put).await?;
-            c.get(GetRequest { key }).await?;
-            c.list_nodes(Default::default()).await?;
+            c.admin.put(put).await?;
+            c.admin.get(GetRequest { key }, Linearizable).await?;
+            c.coordinator
+                .list_nodes(Default::default(), Linearizable)
+                .await?;
             Ok(())
         })
         .await
@@ -154,7 +158,7 @@ async fn rows_and_promises(shared: &Arc<Shared>, client: &Client, writers: &[Arc
         let answer = session
             .ask("coverage", CALL, Repeat::Always, |c| {
                 let request = request.clone();
-                async move { c.get_coverage(request).await }
+                async move { c.coordinator.get_coverage(request, Linearizable).await }
             })
             .await;
         let ranges = answer.ok().map(|served| served.value.ranges);
@@ -197,7 +201,7 @@ pub(super) async fn replicas_are_equal(cluster: &Arc<Cluster>) {
         let applied: Vec<_> = cluster
             .all_running()
             .into_iter()
-            .map(|(_, running)| running.coordinator.consensus().store().applied())
+            .map(|(_, running)| running.subsystems.node.consensus().store().applied())
             .collect();
         if let Some(first) = applied.first()
             && applied.iter().all(|a| a.log_id == first.log_id)
@@ -215,7 +219,7 @@ pub(super) async fn replicas_are_equal(cluster: &Arc<Cluster>) {
     }
     let ids = cluster.ids();
     for (id, running) in cluster.all_running() {
-        let members = running.coordinator.consensus().members();
+        let members = running.subsystems.node.consensus().members();
         let members: Vec<MemberId> = members.into_iter().map(|(id, _)| id).collect();
         if members != ids {
             world.violation(format!("members are {ids:?}, and r{id} knows {members:?}"));
@@ -224,7 +228,7 @@ pub(super) async fn replicas_are_equal(cluster: &Arc<Cluster>) {
     let session = Session::new(cluster.clone(), PLACE);
     let marked = session
         .ask("mark", CALL * 5, Repeat::Always, |c| async move {
-            c.mark_check().await
+            c.admin.mark_check(Default::default()).await
         })
         .await;
     let Some(index) = marked.ok().map(|served| served.value.index) else {
@@ -237,7 +241,7 @@ pub(super) async fn replicas_are_equal(cluster: &Arc<Cluster>) {
             index,
             timeout_ms: 5000,
         };
-        match running.coordinator.get_check(request).await {
+        match running.subsystems.admin.get_check(request).await {
             Ok(check) => {
                 for problem in check.violations {
                     world.violation(format!("rows of r{id}: {problem}"));
@@ -246,7 +250,7 @@ pub(super) async fn replicas_are_equal(cluster: &Arc<Cluster>) {
             }
             Err(error) => world.violation(format!("r{id} has no check at {index}: {error}")),
         }
-        let state = running.coordinator.state();
+        let state = running.subsystems.node.state();
         let mut found = invariants::violations(&state);
         found.extend(lineage::violations(&state));
         for problem in found {

@@ -22,7 +22,7 @@ impl Cluster {
             return;
         };
         let (channel, epoch) = (&vchan.channel_name, info.assignment_epoch);
-        let state = running.coordinator.state();
+        let state = running.subsystems.node.state();
         let row = state.channel(channel);
         // If the epochs differ, the order is out of date.
         let Some(row) = row.filter(|row| row.assignment_epoch == epoch) else {

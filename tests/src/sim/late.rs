@@ -58,14 +58,14 @@ impl Nemesis {
         let successor = loop {
             let leader = cluster.leader().and_then(|id| cluster.running(id));
             match leader {
-                Some(leader) if leader.coordinator.node().serving_term() > Some(term) => {
+                Some(leader) if leader.subsystems.node.serving_term() > Some(term) => {
                     break leader;
                 }
                 _ if tokio::time::Instant::now() > deadline => return,
                 _ => tokio::time::sleep(Duration::from_millis(50)).await,
             }
         };
-        let consensus = successor.coordinator.consensus();
+        let consensus = successor.subsystems.node.consensus();
         for slice in commands.chunks(ENTRY) {
             let proposed = consensus.propose(encode_entry(slice.to_vec()), SUCCESSION);
             // If the successor is replaced in turn, these proposals are lost.

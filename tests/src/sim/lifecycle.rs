@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use quorate_jepsen::history::{Call, Outcome as End};
+use quorate_leadership::Consistency::Linearizable;
 use quorate_rpc::proto::milvus::common::KeyValuePair;
 use quorate_rpc::proto::milvus::index::{CreateIndexRequest, DropIndexRequest};
 use quorate_rpc::proto::milvus::milvus::{GetCompactionStateRequest, ManualCompactionRequest};
@@ -68,7 +69,7 @@ impl Client {
                 Repeat::Always,
                 |c| {
                     let request = request.clone();
-                    async move { c.manual_compaction(request).await }
+                    async move { c.coordinator.manual_compaction(request).await }
                 },
                 |_, _| End::Ok,
             )
@@ -86,7 +87,11 @@ impl Client {
                 .op(
                     Call::Other("compaction-state"),
                     Repeat::Always,
-                    |c| async move { c.get_compaction_state(request).await },
+                    |c| async move {
+                        c.coordinator
+                            .get_compaction_state(request, Linearizable)
+                            .await
+                    },
                     |_, _| End::Ok,
                 )
                 .await;
@@ -114,7 +119,7 @@ impl Client {
             Repeat::Always,
             |c| {
                 let request = request.clone();
-                async move { c.create_index(request).await }
+                async move { c.coordinator.create_index(request).await }
             },
             |_, _| End::Ok,
         )
@@ -132,7 +137,7 @@ impl Client {
             Repeat::Always,
             |c| {
                 let request = request.clone();
-                async move { c.drop_index(request).await }
+                async move { c.coordinator.drop_index(request).await }
             },
             |_, _| End::Ok,
         )
@@ -153,7 +158,7 @@ impl Client {
                 Repeat::Always,
                 |c| {
                     let request = request.clone();
-                    async move { c.create_partition(request).await }
+                    async move { c.coordinator.create_partition(request).await }
                 },
                 |_, _| End::Ok,
             )
@@ -190,7 +195,7 @@ impl Client {
                 Repeat::Always,
                 |c| {
                     let request = request.clone();
-                    async move { c.drop_partition(request).await }
+                    async move { c.coordinator.drop_partition(request).await }
                 },
                 |_, _| End::Ok,
             )
@@ -223,7 +228,7 @@ impl Client {
                 Repeat::Always,
                 |c| {
                     let request = request.clone();
-                    async move { c.restore_partition(request).await }
+                    async move { c.coordinator.restore_partition(request).await }
                 },
                 |_, _| End::Ok,
             )
@@ -242,7 +247,7 @@ impl Client {
         self.op(
             Call::Other("gc"),
             Repeat::Always,
-            |c| async move { c.run_gc(request).await },
+            |c| async move { c.coordinator.run_gc(request).await },
             |_, _| End::Ok,
         )
         .await;
@@ -253,7 +258,7 @@ impl Client {
         self.op(
             Call::Other("plan-gc"),
             Repeat::Always,
-            |c| async move { c.plan_gc(request).await },
+            |c| async move { c.coordinator.plan_gc(request).await },
             |_, _| End::Ok,
         )
         .await;
@@ -270,7 +275,7 @@ impl Client {
             Repeat::Always,
             |c| {
                 let request = request.clone();
-                async move { c.pause_gc(request).await }
+                async move { c.coordinator.pause_gc(request).await }
             },
             |_, _| End::Ok,
         )
@@ -281,7 +286,7 @@ impl Client {
         self.op(
             Call::Other("resume-gc"),
             Repeat::Always,
-            |c| async move { c.resume_gc(ResumeGcRequest::default()).await },
+            |c| async move { c.coordinator.resume_gc(ResumeGcRequest::default()).await },
             |_, _| End::Ok,
         )
         .await;

@@ -30,14 +30,16 @@ pub(super) async fn run(cluster: Arc<Cluster>, bucket: Arc<InMemory>, stop: Canc
     while !stop.is_cancelled() {
         tokio::time::sleep(STEP).await;
         let leader = cluster.leader().and_then(|id| cluster.running(id));
-        let scope = leader.as_ref().and_then(|it| it.coordinator.scope().ok());
+        let scope = leader
+            .as_ref()
+            .and_then(|it| it.subsystems.coordinator.scope().ok());
         let now = scope
             .map(|scope| scope.began)
             .filter(|_| !cluster.store.is_away());
         if now.is_none() || std::mem::replace(&mut epoch, now) != now {
             seen.clear();
         }
-        seen.extend(leader.map(|it| (Instant::now(), it.coordinator.applied_index())));
+        seen.extend(leader.map(|it| (Instant::now(), it.subsystems.node.applied_index())));
         while let Some((_, index)) = seen.pop_front_if(|(at, _)| at.elapsed() > PROMISE) {
             promised = index;
         }

@@ -63,7 +63,7 @@ async fn settle(cluster: &Cluster, next: impl Fn(&Consensus, &MembershipView) ->
         }
         let leader = cluster.leader().and_then(|id| cluster.running(id));
         let Some(leader) = leader else { continue };
-        let consensus = leader.coordinator.consensus();
+        let consensus = leader.subsystems.node.consensus();
         let Ok(group) = consensus.membership_view() else {
             continue;
         };

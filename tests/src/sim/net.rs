@@ -165,7 +165,7 @@ impl MemberLink for SimLink {
             CallKind::TransferLeader => "transfer",
         };
         self.exchange(what, timeout, |peer| async move {
-            let consensus = peer.coordinator.consensus();
+            let consensus = peer.subsystems.node.consensus();
             consensus.answer(kind, &body).await.map_err(broken)
         })
         .await
@@ -190,7 +190,7 @@ impl MemberLink for SimLink {
 
     async fn snapshot_progress(&self, id: Bytes, timeout: Duration) -> Result<u32, LinkError> {
         let told = self.exchange("snapshot progress", timeout, |peer| async move {
-            let next = peer.coordinator.consensus().snapshot_progress(&id);
+            let next = peer.subsystems.node.consensus().snapshot_progress(&id);
             Ok(Bytes::copy_from_slice(&next.to_le_bytes()))
         });
         let told = told.await?;
@@ -214,7 +214,7 @@ impl MemberLink for SimLink {
             return Err(refused("connection refused"));
         };
         let transfer = async {
-            let consensus = peer.coordinator.consensus();
+            let consensus = peer.subsystems.node.consensus();
             let mut snapshot = consensus.take_snapshot(&vote, &meta).map_err(broken)?;
             while let Some(chunk) = chunks.next().await {
                 tokio::time::sleep(world.pipeline_transit()).await;
@@ -271,7 +271,7 @@ async fn pipeline(
     let requests = drain(arriving).map(|body: Bytes| AppendRequest::decode(&body));
     let requests = requests.take_while(|request| std::future::ready(request.is_ok()));
     let requests = requests.filter_map(|request| std::future::ready(request.ok()));
-    let serving = peer.coordinator.consensus().append(requests);
+    let serving = peer.subsystems.node.consensus().append(requests);
     let serving = serving.take_while(|answer| std::future::ready(answer.is_ok()));
     let serving = serving.filter_map(|answer| std::future::ready(answer.ok()));
     let serve = stamp(link.clone(), false, serving.boxed(), answered);

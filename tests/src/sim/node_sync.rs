@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use quorate_coord::CoordError;
+use quorate_coord::ApiError;
 use quorate_meta::RejectReason;
 use quorate_meta::ranges::RangeSet;
 use quorate_rpc::proto::milvus::data::{
@@ -122,7 +122,7 @@ impl Worker {
             let answer = self
                 .session
                 .ask("log ids", PATIENCE, Repeat::Always, |c| async move {
-                    c.alloc_id(AllocIdRequest { count }).await
+                    c.coordinator.alloc_id(AllocIdRequest { count }).await
                 })
                 .await;
             if let Some(served) = answer.ok() {
@@ -169,7 +169,7 @@ impl Worker {
                 .session
                 .ask("save", patience, Repeat::Always, |c| {
                     let request = request.clone();
-                    async move { c.save_binlog_paths(request).await }
+                    async move { c.coordinator.save_binlog_paths(request).await }
                 })
                 .await;
             if !matches!(answer, Outcome::Fail | Outcome::Info) {
@@ -237,7 +237,7 @@ impl Worker {
         }
     }
 
-    async fn refused(&self, job: &Job, error: &CoordError) {
+    async fn refused(&self, job: &Job, error: &ApiError) {
         let world = &self.session.cluster.world;
         world.note(format_args!(
             "d{} save of {} refused: {error}",
@@ -245,7 +245,7 @@ impl Worker {
         ));
         let not_owner = matches!(
             error,
-            CoordError::Rejected(
+            ApiError::Rejected(
                 RejectReason::ChannelNotFound | RejectReason::NodeNotFound,
                 _
             )

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorate_leadership::Consistency::Linearizable;
 use quorate_meta::ranges::RangeSet;
 use quorate_rpc::proto::milvus::common::{MsgBase, SegmentStats};
 use quorate_rpc::proto::milvus::data::{
@@ -93,9 +94,9 @@ impl Worker {
             };
             let registered = self
                 .session
-                .ask("register", PATIENCE, Repeat::Always, |coordinator| {
+                .ask("register", PATIENCE, Repeat::Always, |subsystems| {
                     let request = request.clone();
-                    async move { coordinator.register(request).await }
+                    async move { subsystems.coordinator.register(request).await }
                 })
                 .await;
             let Some(served) = registered.ok() else {
@@ -130,9 +131,9 @@ impl Worker {
             };
             let answer = self
                 .session
-                .ask("heartbeat", PATIENCE, Repeat::Always, |coordinator| {
+                .ask("heartbeat", PATIENCE, Repeat::Always, |subsystems| {
                     let request = request.clone();
-                    async move { coordinator.heartbeat(request).await }
+                    async move { subsystems.coordinator.heartbeat(request).await }
                 })
                 .await;
             if let Outcome::Refused(error) | Outcome::RefusedLate(error) = answer {
@@ -147,7 +148,9 @@ impl Worker {
         let answer = self
             .session
             .ask("timestamp", PATIENCE, Repeat::Always, |c| async move {
-                c.alloc_timestamp(AllocTimestampRequest { count: 1 }).await
+                c.coordinator
+                    .alloc_timestamp(AllocTimestampRequest { count: 1 })
+                    .await
             })
             .await;
         answer.ok().map(|served| served.value.first)
@@ -200,7 +203,7 @@ impl Worker {
             self.session
                 .ask("tick", Duration::from_secs(1), Repeat::Always, |c| {
                     let request = request.clone();
-                    async move { c.report_data_node_tt_msgs(request).await }
+                    async move { c.coordinator.report_data_node_tt_msgs(request).await }
                 })
                 .await;
             self.checkpoints(id).await;
@@ -247,10 +250,13 @@ impl Worker {
             .ask("checkpoint", Duration::from_secs(1), Repeat::Always, |c| {
                 let request = request.clone();
                 async move {
-                    let answer = c.update_channel_checkpoint(request.clone()).await;
+                    let answer = c
+                        .coordinator
+                        .update_channel_checkpoint(request.clone())
+                        .await;
                     // An acknowledged checkpoint must be in the state of the leader that answered, if the node still
                     // owns the channel in the same epoch.
-                    let state = c.state();
+                    let state = c.node.state();
                     let stored: Vec<(String, i64, u64)> = request
                         .channel_checkpoints
                         .iter()
@@ -344,7 +350,7 @@ impl Worker {
             .session
             .ask("coverage", PATIENCE, Repeat::Always, |c| {
                 let request = request.clone();
-                async move { c.get_coverage(request).await }
+                async move { c.coordinator.get_coverage(request, Linearizable).await }
             })
             .await;
         let mut stored = RangeSet::new();

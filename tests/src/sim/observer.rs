@@ -5,10 +5,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_coord::{CoordError, Coordinator};
+use quorate_coord::ApiError;
 use quorate_jepsen::history::{Call, Op, Outcome};
+use quorate_leadership::Consistency::{self, Linearizable};
 use quorate_meta::invariants;
 use quorate_rpc::proto::quorate::admin::{ListChannelsRequest, ListSegmentsRequest};
+use quorate_server::Subsystems;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -40,20 +42,20 @@ pub(super) async fn watch(cluster: Arc<Cluster>, stop: CancellationToken) {
         looks += 1;
         let mut acting = Vec::new();
         for (id, running) in cluster.all_running() {
-            let coordinator = &running.coordinator;
+            let subsystems = &running.subsystems;
             cluster.led(id);
-            let timing = coordinator.consensus().timing();
+            let timing = subsystems.node.consensus().timing();
             let lease = timing.election_max.max(timing.slow_peer_timeout);
             // After a clock stood still, a lease that has ended may seem to run.
             let is_even = |clocks: Arc<SimClocks>| !clocks.stood_still_within(lease);
-            if let Ok(scope) = coordinator.scope()
+            if let Ok(scope) = subsystems.coordinator.scope()
                 && scope.check_lease().is_ok()
                 && cluster.clocks(id).is_some_and(is_even)
             {
                 acting.push((id, scope.term, lease));
                 served.entry(scope.term).or_insert_with(Instant::now);
             }
-            let consensus = coordinator.consensus();
+            let consensus = subsystems.node.consensus();
             let applied = consensus.store().applied();
             if let Some(log_id) = applied.log_id {
                 let digest = *digests.entry(log_id.index).or_insert(applied.digest);
@@ -65,7 +67,7 @@ pub(super) async fn watch(cluster: Arc<Cluster>, stop: CancellationToken) {
                 world.violation(format!("r{id} stopped by itself: {fatal}"));
             }
             if looks % DEEP == 0 {
-                let state = coordinator.state();
+                let state = subsystems.node.state();
                 for problem in invariants::violations(&state) {
                     world.violation(format!("state of r{id}: {problem}"));
                 }
@@ -120,7 +122,7 @@ pub(super) async fn snapshot(session: &Session, collection: i64) -> Option<Snaps
     let answer = session
         .ask("segments", Duration::from_secs(2), Repeat::Always, |c| {
             let request = request.clone();
-            async move { list(&c, request).await }
+            async move { list(&c, request, Linearizable).await }
         })
         .await;
     Some(Snapshot {
@@ -141,10 +143,14 @@ pub(super) fn all_of(collection_id: i64) -> ListSegmentsRequest {
 
 /// The segments that a replica lists, by id.
 pub(super) async fn list(
-    coordinator: &Coordinator,
+    replica: &Subsystems,
     request: ListSegmentsRequest,
-) -> Result<BTreeMap<i64, Segment>, CoordError> {
-    let answer = coordinator.list_segments(request).await?;
+    consistency: Consistency,
+) -> Result<BTreeMap<i64, Segment>, ApiError> {
+    let answer = replica
+        .coordinator
+        .list_segments(request, consistency)
+        .await?;
     let segments = answer.segments.into_iter().filter_map(|segment| {
         let info = segment.info?;
         let first = info.binlogs.first();
@@ -172,7 +178,7 @@ async fn read_checkpoints(shared: &Shared, session: &Session) {
     let answer = session
         .ask("channels", Duration::from_secs(2), Repeat::Always, |c| {
             let request = request.clone();
-            async move { c.list_channels(request).await }
+            async move { c.coordinator.list_channels(request, Linearizable).await }
         })
         .await;
     let Some(served) = answer.ok() else { return };

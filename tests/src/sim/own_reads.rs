@@ -5,8 +5,9 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use quorate_coord::{CoordError, Coordinator};
-use quorate_leadership::own_state::caught_up;
+use quorate_coord::ApiError;
+use quorate_leadership::Consistency::{self, CaughtUp, Linearizable};
+use quorate_server::Subsystems;
 
 use super::client::Session;
 use super::replica::{Cluster, NoAnswer};
@@ -19,50 +20,54 @@ const CATCH_UP: Duration = Duration::from_secs(1);
 pub(super) fn at_any_replica<T, F, Fut>(
     session: &Session,
     read: F,
-) -> impl Fn(Arc<Coordinator>) -> BoxFuture<'static, Result<T, CoordError>> + Send + Sync
+) -> impl Fn(Arc<Subsystems>) -> BoxFuture<'static, Result<T, ApiError>> + Send + Sync
 where
     T: Send + 'static,
-    F: Fn(Arc<Coordinator>) -> Fut + Send + Sync,
-    Fut: Future<Output = Result<T, CoordError>> + Send + 'static,
+    F: Fn(Arc<Subsystems>, Consistency) -> Fut + Send + Sync,
+    Fut: Future<Output = Result<T, ApiError>> + Send + 'static,
 {
     session.go_anywhere();
     let cluster = session.cluster.clone();
-    move |replica| answer(cluster.clone(), replica.clone(), read(replica)).boxed()
+    move |replica| {
+        let is_leading = replica.node.is_leading();
+        let read = read(
+            replica.clone(),
+            if is_leading { Linearizable } else { CaughtUp },
+        );
+        match is_leading {
+            true => read.boxed(),
+            false => on_follower(cluster.clone(), replica, read).boxed(),
+        }
+    }
 }
 
-async fn answer<T>(
+async fn on_follower<T>(
     cluster: Arc<Cluster>,
-    replica: Arc<Coordinator>,
-    read: impl Future<Output = Result<T, CoordError>>,
-) -> Result<T, CoordError> {
-    if replica.is_leading() {
-        return read.await;
-    }
+    replica: Arc<Subsystems>,
+    read: impl Future<Output = Result<T, ApiError>>,
+) -> Result<T, ApiError> {
     catch_up(&cluster, &replica).await?;
-    match caught_up(read).await {
+    match read.await {
         // The server forwards such a call, and a client of the simulation goes to the leader.
-        Err(CoordError::NotLeader { .. }) => {
-            let leader = replica.consensus().leader();
+        Err(ApiError::NotLeader { .. }) => {
+            let leader = replica.node.consensus().leader();
             let hint = leader.map(|(_, member)| member.client_addr);
-            Err(CoordError::NotLeader { hint })
+            Err(ApiError::NotLeader { hint })
         }
         answer => answer,
     }
 }
 
 /// Waits until everything that was acknowledged before this call is applied at a replica.
-pub(super) async fn catch_up(
-    cluster: &Arc<Cluster>,
-    replica: &Coordinator,
-) -> Result<(), CoordError> {
-    let consensus = replica.consensus();
+pub(super) async fn catch_up(cluster: &Arc<Cluster>, replica: &Subsystems) -> Result<(), ApiError> {
+    let consensus = replica.node.consensus();
     let own = consensus.node_id();
-    let not_ready = |what: &str| CoordError::NotReady(what.to_owned());
+    let not_ready = |what: &str| ApiError::NotReady(what.to_owned());
     let Some((leader, _)) = consensus.leader() else {
         return Err(not_ready("nobody leads"));
     };
     if leader == own {
-        return replica.barrier().await;
+        return replica.node.barrier(Linearizable).await;
     }
     let asked = cluster.call(
         Place::Replica(own),
@@ -70,8 +75,8 @@ pub(super) async fn catch_up(
         "read index",
         CATCH_UP,
         |leader| async move {
-            leader.barrier().await?;
-            Ok(leader.applied_index())
+            leader.node.barrier(Linearizable).await?;
+            Ok(leader.node.applied_index())
         },
     );
     let index = match asked.await {
@@ -80,5 +85,5 @@ pub(super) async fn catch_up(
         Err(_) => return Err(not_ready("the leader does not answer")),
     };
     let applied = consensus.wait_applied(index, CATCH_UP).await;
-    applied.map_err(CoordError::from)
+    applied.map_err(ApiError::from)
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use quorate_coord::CoordError;
+use quorate_coord::ApiError;
 use quorate_meta::RejectReason;
 use quorate_rpc::proto::milvus::data::{
     FieldBinlog, GetRecoveryInfoRequestV2, GetSegmentInfoRequest, SegmentInfo, SegmentLevel,
@@ -62,9 +62,13 @@ impl Reading<'_> {
             collection_id: collection,
             ..GetRecoveryInfoRequestV2::default()
         };
-        let ask = at_any_replica(self.session, |c| {
+        let ask = at_any_replica(self.session, |c, consistency| {
             let request = request.clone();
-            async move { c.get_recovery_info_v2(request).await }
+            async move {
+                c.coordinator
+                    .get_recovery_info_v2(request, consistency)
+                    .await
+            }
         });
         let answer = self
             .session
@@ -117,9 +121,9 @@ impl Reading<'_> {
             include_un_healthy: true,
             ..GetSegmentInfoRequest::default()
         };
-        let ask = at_any_replica(self.session, |c| {
+        let ask = at_any_replica(self.session, |c, consistency| {
             let request = request.clone();
-            async move { c.get_segment_info(request).await }
+            async move { c.coordinator.get_segment_info(request, consistency).await }
         });
         let answer = self
             .session
@@ -130,8 +134,8 @@ impl Reading<'_> {
                 let infos = served.value.infos.into_iter();
                 Some(infos.map(|info| (info.id, info)).collect())
             }
-            Outcome::Refused(CoordError::Rejected(RejectReason::SegmentNotFound, detail))
-            | Outcome::RefusedLate(CoordError::Rejected(RejectReason::SegmentNotFound, detail)) => {
+            Outcome::Refused(ApiError::Rejected(RejectReason::SegmentNotFound, detail))
+            | Outcome::RefusedLate(ApiError::Rejected(RejectReason::SegmentNotFound, detail)) => {
                 self.misses(&detail);
                 None
             }

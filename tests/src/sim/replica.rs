@@ -11,12 +11,13 @@ use std::time::Duration;
 
 use object_store::memory::InMemory;
 use quorate_backup::Target;
-use quorate_coord::{CoordError, Coordinator};
+use quorate_coord::ApiError;
 use quorate_meta::pb::Stamped;
 use quorate_raft_store::{MemDisk, Member, MemberId, open_mem};
 use quorate_replica::consensus::{Consensus, ConsensusParts};
 use quorate_replica::machine::MetaMachine;
 use quorate_replica::transport::MemberNetwork;
+use quorate_server::Subsystems;
 use quorate_server::config::Config;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -45,7 +46,7 @@ pub struct Running {
     /// Which run of the replica this is.
     pub run: u64,
     /// The coordinator.
-    pub coordinator: Arc<Coordinator>,
+    pub subsystems: Arc<Subsystems>,
     /// Cancelled when the run ends.
     pub life: CancellationToken,
 }
@@ -142,8 +143,8 @@ pub fn config() -> Config {
     plan.gc.condemn_grace_ms = 8000;
     // Shorter than some network partitions, so that a watcher may find its history compacted.
     config.etcd.history_age = Duration::from_secs(15);
-    config.policy.id_window = 50;
-    config.policy.token_ttl = Duration::from_secs(30);
+    config.leadership.id_window = 50;
+    config.request_token_ttl = Duration::from_secs(30);
     let compaction = &mut config.policy.compaction;
     compaction.scan_interval = Duration::from_secs(5);
     compaction.level0_interval = Duration::from_secs(1);
@@ -251,7 +252,7 @@ impl Cluster {
     pub(super) fn led(&self, id: MemberId) -> Option<Duration> {
         self.with(id, |host| {
             let running = host.running.as_ref();
-            if running.is_some_and(|running| running.coordinator.is_leading()) {
+            if running.is_some_and(|running| running.subsystems.node.is_leading()) {
                 host.led = Instant::now();
             }
             host.led.elapsed()
@@ -284,7 +285,9 @@ impl Cluster {
     pub fn leader(&self) -> Option<MemberId> {
         self.all_running()
             .into_iter()
-            .filter_map(|(id, running)| Some((running.coordinator.scope().ok()?.term, id)))
+            .filter_map(|(id, running)| {
+                Some((running.subsystems.coordinator.scope().ok()?.term, id))
+            })
             .max()
             .map(|(_, id)| id)
     }
@@ -352,16 +355,20 @@ impl Cluster {
             own: id,
             life: life.clone(),
         };
-        let coordinator = Coordinator::start(quorate_coord::CoordinatorParts {
-            settings: self.config.coordinator(),
-            consensus,
-            clocks,
+        let clients = quorate_coord::Clients {
             data_nodes: Arc::new(data_nodes),
             root_coord: Arc::new(NoRootCoord),
             objects: Some(Arc::new(objects)),
-            alarms: Arc::default(),
-            background: tokio::runtime::Handle::current(),
-        });
+        };
+        let background = tokio::runtime::Handle::current();
+        let subsystems = Arc::new(Subsystems::start(
+            &self.config,
+            consensus,
+            clocks,
+            clients,
+            Arc::default(),
+            &background,
+        ));
         if let Some(files) = self.bucket.clone() {
             let bucket = SimBucket {
                 files,
@@ -369,13 +376,13 @@ impl Cluster {
                 world: self.world.clone(),
                 life: life.clone(),
             };
-            coordinator
-                .backup()
+            subsystems
+                .backup
                 .set_target(Target::in_store(Arc::new(bucket), "bucket"));
         }
         let running = Running {
             run,
-            coordinator,
+            subsystems,
             life,
         };
         self.world.note(format_args!("r{id} started, run {run}"));
@@ -414,7 +421,8 @@ impl Cluster {
         let members: BTreeMap<MemberId, Member> = ids.map(|id| (id, member(id))).collect();
         let first = self.running(MemberId(1)).ok_or("replica 1 is not up")?;
         first
-            .coordinator
+            .subsystems
+            .node
             .consensus()
             .initialize(members)
             .await
@@ -440,8 +448,8 @@ impl Cluster {
         };
         self.world.note(format_args!("r{id} stops: {how:?}"));
         if how == Stop::Graceful {
-            running.coordinator.stop().await;
-            let consensus = running.coordinator.consensus();
+            running.subsystems.node.stop().await;
+            let consensus = running.subsystems.node.consensus();
             if consensus.leading_term().is_some()
                 && consensus.transfer_to_successor().await.is_some()
             {
@@ -473,8 +481,8 @@ impl Cluster {
 fn wind_down(running: Arc<Running>) {
     running.life.cancel();
     tokio::spawn(async move {
-        running.coordinator.stop().await;
-        running.coordinator.consensus().shutdown().await;
+        running.subsystems.node.stop().await;
+        running.subsystems.node.consensus().shutdown().await;
     });
 }
 
@@ -486,7 +494,7 @@ pub enum NoAnswer {
     /// The request or the answer may be lost.
     Silence,
     /// The replica answered with an error.
-    Error(CoordError),
+    Error(ApiError),
 }
 
 /// An answer, and the replica that gave it.
@@ -515,8 +523,8 @@ impl Cluster {
     ) -> Result<Served<T>, NoAnswer>
     where
         T: Send + 'static,
-        F: FnOnce(Arc<Coordinator>) -> Fut + Send,
-        Fut: Future<Output = Result<T, CoordError>> + Send + 'static,
+        F: FnOnce(Arc<Subsystems>) -> Fut + Send,
+        Fut: Future<Output = Result<T, ApiError>> + Send + 'static,
     {
         let place = Place::Replica(to);
         let drops_work = self.world.chance(500);
@@ -547,11 +555,11 @@ async fn serve<T, F, Fut>(
 ) -> Result<Served<T>, NoAnswer>
 where
     T: Send + 'static,
-    F: FnOnce(Arc<Coordinator>) -> Fut,
-    Fut: Future<Output = Result<T, CoordError>> + Send + 'static,
+    F: FnOnce(Arc<Subsystems>) -> Fut,
+    Fut: Future<Output = Result<T, ApiError>> + Send + 'static,
 {
-    let coordinator = running.coordinator.clone();
-    let handling = tokio::spawn(work(coordinator.clone()));
+    let subsystems = running.subsystems.clone();
+    let handling = tokio::spawn(work(subsystems.clone()));
     // If the replica notices that the client hung up, it cancels the handler.
     let _hang_up = drops_work.then(|| AbortOnDrop(handling.abort_handle()));
     let result = tokio::select! {
@@ -563,8 +571,8 @@ where
         Ok(Ok(value)) => Ok(Served {
             value,
             node,
-            term: coordinator.scope().ok().map(|scope| scope.term),
-            applied: coordinator.applied_index(),
+            term: subsystems.coordinator.scope().ok().map(|scope| scope.term),
+            applied: subsystems.node.applied_index(),
         }),
         Ok(Err(error)) => Err(NoAnswer::Error(error)),
         Err(_) => Err(NoAnswer::Silence),

@@ -5,11 +5,12 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_coord::{Coordinator, wire};
+use quorate_coord::wire;
 use quorate_meta::model::SegmentState;
 use quorate_meta::validation::path::log_path;
 use quorate_meta::{DataNodeId, SegmentId, State};
 use quorate_raft_store::MemberId;
+use quorate_server::Subsystems;
 use tokio::time::Instant;
 
 use super::workload::{Client, Shared};
@@ -38,7 +39,7 @@ pub(super) async fn no_garbage_is_left(shared: &Arc<Shared>) {
         world.violation(format!("after {SETTLE:?} of calm: {what}"));
     }
     if let Some((_, running)) = leader(shared) {
-        for path in named(&running.coordinator) {
+        for path in named(&running.subsystems) {
             if shared.cluster.store.peek(&path).is_none() {
                 world.violation(format!("{path} is named and is not there"));
             }
@@ -58,7 +59,7 @@ fn leftovers(shared: &Shared) -> Vec<String> {
     };
     let mut left = Vec::new();
     {
-        let state = running.coordinator.state();
+        let state = running.subsystems.node.state();
         let mut count = |what: &str, count: usize| {
             if count > 0 {
                 left.push(format!("{count} {what}"));
@@ -83,8 +84,8 @@ fn leftovers(shared: &Shared) -> Vec<String> {
             state.dropped_indexes().count(),
         );
     }
-    left.extend(shares(&running.coordinator.state()));
-    let known = named(&running.coordinator);
+    left.extend(shares(&running.subsystems.node.state()));
+    let known = named(&running.subsystems);
     let orphans: Vec<String> = shared
         .cluster
         .store
@@ -121,14 +122,15 @@ fn shares(state: &State) -> Vec<String> {
 }
 
 /// The objects that live segments and finished builds of live indexes name.
-fn named(coordinator: &Coordinator) -> BTreeSet<String> {
-    let state = coordinator.state();
+fn named(subsystems: &Subsystems) -> BTreeSet<String> {
+    let state = subsystems.node.state();
     let mut paths = BTreeSet::new();
     for segment in state.segments_after(FIRST) {
         if state.effective_state(segment) == SegmentState::Dropped {
             continue;
         }
-        let files = coordinator
+        let files = subsystems
+            .node
             .consensus()
             .store()
             .with_view(|view| wire::read_files(view, segment.id))

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_leadership::own_state::from_memory;
+use quorate_leadership::Consistency;
 use quorate_rpc::Staleness;
 use tokio_util::sync::CancellationToken;
 
@@ -37,10 +37,10 @@ pub(super) async fn read(shared: Arc<Shared>, stop: CancellationToken) {
             |replica| async move {
                 // The mark is taken before the segments are read, as in the server.
                 let stale = Staleness {
-                    index: replica.applied_index(),
+                    index: replica.node.applied_index(),
                     age: Duration::ZERO,
                 };
-                let segments = from_memory(stale, list(&replica, request)).await?;
+                let segments = list(&replica, request, Consistency::Stale(stale)).await?;
                 Ok((stale, segments))
             },
         );

@@ -21,7 +21,7 @@ pub async fn finish(cluster: Arc<Cluster>) {
             "upgraded",
             PATIENCE,
             Repeat::Always,
-            |coordinator| async move { coordinator.raise_feature_level(SUPPORTED).await },
+            |subsystems| async move { subsystems.admin.raise_feature_level(SUPPORTED).await },
         )
     };
     while raise().await.ok().is_none() {}

@@ -6,8 +6,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use quorate_coord::{CoordError, Coordinator};
+use quorate_coord::ApiError;
 use quorate_jepsen::history::{Call, Op, Outcome as End};
+use quorate_leadership::Consistency::Linearizable;
 use quorate_rpc::proto::milvus::common::KeyValuePair;
 use quorate_rpc::proto::milvus::data::{
     AssignSegmentIdRequest, FlushRequest, GetFlushStateRequest, SegmentIdRequest,
@@ -21,6 +22,7 @@ use quorate_rpc::proto::quorate::meta::{
     Annotation, CompareAndSetRequest, GetRequest, PutRequest, compare_and_set_request::Expected,
 };
 use quorate_rpc::proto::quorate::oracle::{AllocIdRequest, AllocTimestampRequest};
+use quorate_server::Subsystems;
 use tokio_util::sync::CancellationToken;
 
 use super::client::{Outcome, Repeat, Session};
@@ -94,7 +96,7 @@ pub async fn create(session: &Session, name: &str, shards: u32) -> Collection {
         let answer = session
             .ask("create", PATIENCE, Repeat::Always, |c| {
                 let request = request.clone();
-                async move { c.create_collection(request).await }
+                async move { c.coordinator.create_collection(request).await }
             })
             .await;
         if let Some(collection) = answer.ok().and_then(|served| served.value.collection) {
@@ -117,7 +119,7 @@ pub(super) async fn let_expire(cluster: &Arc<Cluster>, id: i64) {
     loop {
         let answer = session.ask("alter", PATIENCE, Repeat::Always, |c| {
             let request = request.clone();
-            async move { c.alter_collection(request).await }
+            async move { c.coordinator.alter_collection(request).await }
         });
         if answer.await.ok().is_some() {
             return;
@@ -165,8 +167,8 @@ impl Client {
     ) -> Option<Served<T>>
     where
         T: Send + 'static,
-        F: Fn(Arc<Coordinator>) -> Fut + Send + Sync,
-        Fut: Future<Output = Result<T, CoordError>> + Send + 'static,
+        F: Fn(Arc<Subsystems>) -> Fut + Send + Sync,
+        Fut: Future<Output = Result<T, ApiError>> + Send + 'static,
     {
         let world = &self.shared.cluster.world;
         let invoked = world.now_ns();
@@ -205,7 +207,7 @@ impl Client {
         self.op(
             call,
             Repeat::Always,
-            move |c| async move { c.alloc_id(AllocIdRequest { count }).await },
+            move |c| async move { c.coordinator.alloc_id(AllocIdRequest { count }).await },
             |answer, call| {
                 let first = answer.first;
                 *call = Call::AllocId { count, first };
@@ -221,7 +223,11 @@ impl Client {
         self.op(
             call,
             Repeat::Always,
-            move |c| async move { c.alloc_timestamp(AllocTimestampRequest { count }).await },
+            move |c| async move {
+                c.coordinator
+                    .alloc_timestamp(AllocTimestampRequest { count })
+                    .await
+            },
             |answer, call| {
                 let first = answer.first;
                 *call = Call::AllocTs { count, first };
@@ -270,9 +276,9 @@ impl Client {
             .op(
                 call,
                 Repeat::Always,
-                at_any_replica(&self.session, |c| {
+                at_any_replica(&self.session, |c, consistency| {
                     let request = request.clone();
-                    async move { c.get(request).await }
+                    async move { c.admin.get(request, consistency).await }
                 }),
                 |answer, call| {
                     if let Call::Read { value, .. } = call {
@@ -302,7 +308,7 @@ impl Client {
             repeat,
             |c| {
                 let request = request.clone();
-                async move { c.put(request).await }
+                async move { c.admin.put(request).await }
             },
             |_, _| End::Ok,
         )
@@ -332,7 +338,7 @@ impl Client {
                 repeat,
                 |c| {
                     let request = request.clone();
-                    async move { c.compare_and_set(request).await }
+                    async move { c.admin.compare_and_set(request).await }
                 },
                 |answer, call| {
                     if answer.swapped {
@@ -371,7 +377,7 @@ impl Client {
             Repeat::Always,
             |c| {
                 let request = request.clone();
-                async move { c.assign_segment_id(request).await }
+                async move { c.coordinator.assign_segment_id(request).await }
             },
             move |answer, _| {
                 let granted: u32 = answer.seg_id_assignments.iter().map(|a| a.count).sum();
@@ -401,7 +407,7 @@ impl Client {
                     Repeat::Always,
                     |c| {
                         let request = request.clone();
-                        async move { c.create_collection(request).await }
+                        async move { c.coordinator.create_collection(request).await }
                     },
                     |_, _| End::Ok,
                 )
@@ -414,7 +420,7 @@ impl Client {
                     Repeat::Always,
                     |c| {
                         let request = request.clone();
-                        async move { c.drop_collection(request).await }
+                        async move { c.coordinator.drop_collection(request).await }
                     },
                     |_, _| End::Ok,
                 )
@@ -430,7 +436,7 @@ impl Client {
                     Repeat::Always,
                     |c| {
                         let request = request.clone();
-                        async move { c.restore_collection(request).await }
+                        async move { c.coordinator.restore_collection(request).await }
                     },
                     |_, _| End::Ok,
                 )
@@ -443,7 +449,11 @@ impl Client {
                     Repeat::Always,
                     |c| {
                         let request = request.clone();
-                        async move { c.describe_collection(request).await }
+                        async move {
+                            c.coordinator
+                                .describe_collection(request, Linearizable)
+                                .await
+                        }
                     },
                     |_, _| End::Ok,
                 )
@@ -477,7 +487,7 @@ impl Client {
                 Repeat::Always,
                 |c| {
                     let request = request.clone();
-                    async move { c.flush(request).await }
+                    async move { c.coordinator.flush(request).await }
                 },
                 |_, _| End::Ok,
             )
@@ -497,9 +507,9 @@ impl Client {
             .op(
                 Call::Other("flush-state"),
                 Repeat::Always,
-                at_any_replica(&self.session, |c| {
+                at_any_replica(&self.session, |c, consistency| {
                     let request = request.clone();
-                    async move { c.get_flush_state(request).await }
+                    async move { c.coordinator.get_flush_state(request, consistency).await }
                 }),
                 |_, _| End::Ok,
             )

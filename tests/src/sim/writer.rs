@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
+use quorate_leadership::Consistency::Linearizable;
 use quorate_meta::ranges::RangeSet;
 use quorate_rpc::proto::milvus::data::{AssignSegmentIdRequest, SegmentIdRequest};
 use quorate_rpc::proto::quorate::node::{GetCoverageRequest, GetCoverageResponse};
@@ -90,7 +91,7 @@ impl Writer {
             .session
             .ask("coverage", PATIENCE, Repeat::Always, |c| {
                 let request = request.clone();
-                async move { c.get_coverage(request).await }
+                async move { c.coordinator.get_coverage(request, Linearizable).await }
             })
             .await;
         answer.ok().map(|served| owner_of(served.value))
@@ -171,7 +172,7 @@ impl Writer {
             .session
             .ask("assign", PATIENCE, Repeat::Always, |c| {
                 let request = request.clone();
-                async move { c.assign_segment_id(request).await }
+                async move { c.coordinator.assign_segment_id(request).await }
             })
             .await;
         let grants: Vec<(i64, u64, u64)> = answer
@@ -202,7 +203,9 @@ impl Writer {
         let answer = self
             .session
             .ask("timestamp", PATIENCE, Repeat::Always, |c| async move {
-                c.alloc_timestamp(AllocTimestampRequest { count: 1 }).await
+                c.coordinator
+                    .alloc_timestamp(AllocTimestampRequest { count: 1 })
+                    .await
             })
             .await;
         answer.ok().map(|served| served.value.first)

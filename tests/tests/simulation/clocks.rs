@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorate_leadership::Consistency::Linearizable;
 use quorate_meta::Ts;
 use quorate_meta::plan::expiry::TTL;
 use quorate_raft_store::MemberId;
@@ -46,7 +47,7 @@ impl Rows {
         };
         let alter = rows.session.ask("alter", PATIENCE, Repeat::Always, |c| {
             let request = request.clone();
-            async move { c.alter_collection(request).await }
+            async move { c.coordinator.alter_collection(request).await }
         });
         alter.await.ok().unwrap();
         rows
@@ -56,7 +57,9 @@ impl Rows {
         let answer = self
             .session
             .ask("timestamp", PATIENCE, Repeat::Always, |c| async move {
-                c.alloc_timestamp(AllocTimestampRequest { count: 1 }).await
+                c.coordinator
+                    .alloc_timestamp(AllocTimestampRequest { count: 1 })
+                    .await
             });
         Ts(answer.await.ok().unwrap().value.first)
     }
@@ -71,7 +74,9 @@ impl Rows {
                     id,
                     ..Default::default()
                 };
-                c.describe_collection(request).await
+                c.coordinator
+                    .describe_collection(request, Linearizable)
+                    .await
             });
         let collection = answer.await.ok().unwrap().value.collection.unwrap();
         Ts(collection.expired_before)
@@ -110,7 +115,7 @@ fn timestamps_are_reserved_on_the_log_before_callers_need_them() {
         for _ in 0..100 {
             let given = rows.timestamp().await;
             let leader = cluster.running(cluster.leader().unwrap()).unwrap();
-            let left_ms = leader.coordinator.state().clock_bound().ms_since(given);
+            let left_ms = leader.subsystems.node.state().clock_bound().ms_since(given);
             assert!(left_ms > 100, "{left_ms} ms are left");
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
@@ -158,14 +163,18 @@ fn an_operator_says_whether_a_week_has_passed() {
         rows.lives(row, "before anybody says so").await;
         let coordinator = || {
             let leader = cluster.leader().unwrap();
-            cluster.running(leader).unwrap().coordinator.clone()
+            cluster.running(leader).unwrap().subsystems.clone()
         };
         let leader = coordinator();
-        let counted = leader.count_clock_jump(CountClockJumpRequest {}).await;
+        let counted = leader
+            .admin
+            .count_clock_jump(CountClockJumpRequest {})
+            .await;
         assert!(counted.unwrap().jump_ms > 6 * DAY_MS);
         assert!(rows.expired_before().await > row);
         let leader = coordinator();
         let taken = leader
+            .admin
             .take_back_clock_jump(TakeBackClockJumpRequest {})
             .await;
         assert!(taken.unwrap().jump_ms > 6 * DAY_MS);

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 
+use quorate_leadership::Consistency::Linearizable;
 use quorate_rpc::proto::quorate::admin::{DrainNodeRequest, UndrainNodeRequest};
 use quorate_tests::sim::workload::create;
 use quorate_tests::sim::{script, upgrade};
@@ -13,7 +14,9 @@ use crate::orders::User;
 async fn counts(user: &User, collection: i64) -> Option<BTreeMap<i64, usize>> {
     let nodes = user
         .ask("nodes", |c| async move {
-            c.list_nodes(Default::default()).await
+            c.coordinator
+                .list_nodes(Default::default(), Linearizable)
+                .await
         })
         .await;
     let mut counts: BTreeMap<i64, usize> = nodes.nodes.iter().map(|node| (node.id, 0)).collect();
@@ -44,12 +47,14 @@ fn channels_leave_a_drained_data_node_and_come_back_when_that_ends() {
         let first = shares("all have their share", &[2, 2, 2]).await;
         let node_id = *first.keys().next().unwrap();
         user.ask("drain", |c| async move {
-            c.drain_node(DrainNodeRequest { node_id }).await
+            c.coordinator.drain_node(DrainNodeRequest { node_id }).await
         })
         .await;
         shares("the first one is empty", &[0, 3, 3]).await;
         user.ask("undrain", |c| async move {
-            c.undrain_node(UndrainNodeRequest { node_id }).await
+            c.coordinator
+                .undrain_node(UndrainNodeRequest { node_id })
+                .await
         })
         .await;
         shares("it has its share again", &[2, 2, 2]).await;

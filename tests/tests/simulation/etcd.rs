@@ -5,12 +5,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::{FutureExt, StreamExt, stream};
-use quorate_coord::{CoordError, Coordinator};
+use quorate_coord::ApiError;
 use quorate_etcd::KeyBounds;
 use quorate_etcd::api::{LeaseGrantRequest, PutRequest, RangeRequest, ResponseHeader};
 use quorate_jepsen::etcd::{Told, WATCHED, Watcher};
 use quorate_jepsen::history::{Call, Event, Watching};
+use quorate_leadership::Consistency::Linearizable;
 use quorate_raft_store::MemberId;
+use quorate_server::Subsystems;
 use quorate_tests::sim::client::{Repeat, Session};
 use quorate_tests::sim::replica::{Cluster, Stop};
 use quorate_tests::sim::world::Place;
@@ -26,16 +28,16 @@ const LEASE: i64 = 7;
 async fn ask<T, F, Fut>(cluster: &Arc<Cluster>, make: F) -> T
 where
     T: Send + 'static,
-    F: Fn(Arc<Coordinator>) -> Fut + Send + Sync,
-    Fut: Future<Output = Result<T, CoordError>> + Send + 'static,
+    F: Fn(Arc<Subsystems>) -> Fut + Send + Sync,
+    Fut: Future<Output = Result<T, ApiError>> + Send + 'static,
 {
     let session = Session::new(cluster.clone(), Place::Client(1));
     let answer = session.ask("etcd", PATIENCE, Repeat::Always, make).await;
     answer.ok().unwrap().value
 }
 
-fn refused(error: impl std::fmt::Display) -> CoordError {
-    CoordError::NotReady(error.to_string())
+fn refused(error: impl std::fmt::Display) -> ApiError {
+    ApiError::NotReady(error.to_string())
 }
 
 async fn put(cluster: &Arc<Cluster>, key: &str, value: u64, lease: i64) {
@@ -47,21 +49,21 @@ async fn put(cluster: &Arc<Cluster>, key: &str, value: u64, lease: i64) {
     };
     ask(cluster, |c| {
         let request = request.clone();
-        async move { c.etcd().put(request).await.map_err(refused) }
+        async move { c.etcd.put(request).await.map_err(refused) }
     })
     .await;
 }
 
 /// All events that a replica reports up to this value.
 async fn watch(cluster: &Cluster, id: MemberId, mut watcher: Watcher, last: u64) -> Vec<Event> {
-    let replica = cluster.running(id).unwrap().coordinator.clone();
+    let replica = cluster.running(id).unwrap().subsystems.clone();
     let requests = stream::iter([Ok(watcher.begin())]).chain(stream::pending());
     let caught_up = || async { Ok(()) }.boxed();
     let header = |revision| ResponseHeader {
         revision,
         ..ResponseHeader::default()
     };
-    let mut messages = replica.etcd().watch(
+    let mut messages = replica.etcd.watch(
         requests,
         caught_up,
         header,
@@ -136,14 +138,14 @@ fn a_lease_has_its_whole_time_again_after_a_change_of_leader() {
                     ttl: TTL,
                     id: LEASE,
                 };
-                c.etcd().lease_grant(request).await.map_err(refused)
+                c.etcd.lease_grant(request).await.map_err(refused)
             })
             .await;
             put(&cluster, "held", 1, LEASE).await;
             // The successor will not know of this renewal.
             tokio::time::sleep(Duration::from_secs(3)).await;
             ask(&cluster, |c| async move {
-                c.etcd().renew_lease(LEASE).await.map_err(refused)
+                c.etcd.renew_lease(LEASE).await.map_err(refused)
             })
             .await;
             let renewed = Instant::now();
@@ -152,12 +154,12 @@ fn a_lease_has_its_whole_time_again_after_a_change_of_leader() {
             let ttl = Duration::from_secs(TTL.unsigned_abs());
             let ended = loop {
                 let read = ask(&cluster, |c| async move {
-                    c.barrier().await?;
+                    c.node.barrier(Linearizable).await?;
                     let request = RangeRequest {
                         key: "held".into(),
                         ..RangeRequest::default()
                     };
-                    c.etcd().range(request).await.map_err(refused)
+                    c.etcd.range(request).await.map_err(refused)
                 })
                 .await;
                 if read.kvs.is_empty() || renewed.elapsed() > 4 * ttl {

@@ -4,7 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use quorate_coord::{CoordError, Coordinator};
+use quorate_coord::ApiError;
+use quorate_leadership::Consistency::Linearizable;
 use quorate_raft_store::MemberId;
 use quorate_rpc::proto::milvus::common::KeyValuePair;
 use quorate_rpc::proto::milvus::data::{
@@ -13,6 +14,7 @@ use quorate_rpc::proto::milvus::data::{
 use quorate_rpc::proto::milvus::index::{CreateIndexRequest, DescribeIndexRequest, IndexInfo};
 use quorate_rpc::proto::quorate::admin::{Channel, ListChannelsRequest, ListSegmentsRequest};
 use quorate_rpc::proto::quorate::collection::Collection;
+use quorate_server::Subsystems;
 use quorate_tests::sim::client::{Repeat, Session};
 use quorate_tests::sim::partitions::Partitions;
 use quorate_tests::sim::replica::Cluster;
@@ -41,8 +43,8 @@ impl User {
     pub(crate) async fn ask<T, F, Fut>(&self, what: &'static str, call: F) -> T
     where
         T: Send + 'static,
-        F: Fn(Arc<Coordinator>) -> Fut + Send + Sync,
-        Fut: Future<Output = Result<T, CoordError>> + Send + 'static,
+        F: Fn(Arc<Subsystems>) -> Fut + Send + Sync,
+        Fut: Future<Output = Result<T, ApiError>> + Send + 'static,
     {
         let answer = self.session.ask(what, CALL, Repeat::Always, call).await;
         answer.ok().expect("a healthy replica answers").value
@@ -74,7 +76,7 @@ impl User {
                     collection_id: collection,
                     ..FlushRequest::default()
                 };
-                c.flush(request).await
+                c.coordinator.flush(request).await
             })
             .await;
         let request = GetFlushStateRequest {
@@ -88,7 +90,7 @@ impl User {
             let state = self
                 .ask("flush state", move |c| {
                     let request = request.clone();
-                    async move { c.get_flush_state(request).await }
+                    async move { c.coordinator.get_flush_state(request, Linearizable).await }
                 })
                 .await;
             state.flushed.then_some(())
@@ -121,7 +123,7 @@ impl User {
                     collection_id: collection,
                     ..ListChannelsRequest::default()
                 };
-                c.list_channels(request).await
+                c.coordinator.list_channels(request, Linearizable).await
             })
             .await;
         listed.channels
@@ -140,7 +142,7 @@ impl User {
                     collection_id: collection,
                     ..DescribeIndexRequest::default()
                 };
-                c.describe_index(request).await
+                c.coordinator.describe_index(request, Linearizable).await
             })
             .await;
         described.index_infos[0].clone()
@@ -173,7 +175,7 @@ fn a_flush_does_not_wait_for_a_channel_that_nobody_announced() {
         };
         user.ask("assign", |c| {
             let request = request.clone();
-            async move { c.assign_segment_id(request).await }
+            async move { c.coordinator.assign_segment_id(request).await }
         })
         .await;
         user.flush(collection.id).await;
@@ -202,7 +204,9 @@ fn a_channel_leaves_a_node_that_writes_nothing_out() {
         let reason = user.until("a sealed segment says what is in the way", async || {
             let listed = user
                 .ask("segments", |c| async move {
-                    c.list_segments(ListSegmentsRequest::default()).await
+                    c.coordinator
+                        .list_segments(ListSegmentsRequest::default(), Linearizable)
+                        .await
                 })
                 .await;
             let mut reasons = listed.segments.into_iter().map(|one| one.fail_reason);
@@ -234,7 +238,9 @@ fn what_a_node_that_cannot_be_reached_was_given_is_done_by_others() {
         // Its heartbeats still arrive, and it is the first choice for new work.
         let nodes = user
             .ask("nodes", |c| async move {
-                c.list_nodes(Default::default()).await
+                c.coordinator
+                    .list_nodes(Default::default(), Linearizable)
+                    .await
             })
             .await;
         let first = nodes.nodes.into_iter().min_by_key(|node| node.id).unwrap();
@@ -252,7 +258,7 @@ fn what_a_node_that_cannot_be_reached_was_given_is_done_by_others() {
         };
         user.ask("create index", |c| {
             let request = request.clone();
-            async move { c.create_index(request).await }
+            async move { c.coordinator.create_index(request).await }
         })
         .await;
         let reason = user.until("the index says what is in the way", async || {

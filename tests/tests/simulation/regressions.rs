@@ -11,11 +11,12 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_coord::Coordinator;
+use quorate_leadership::Consistency::Linearizable;
 use quorate_raft_store::MemberId;
 use quorate_replica::consensus::{Consensus, MembershipChange};
 use quorate_replica::testing;
 use quorate_rpc::proto::quorate::meta::{GetRequest, PutRequest};
+use quorate_server::Subsystems;
 use quorate_tests::sim::client::{Repeat, Session};
 use quorate_tests::sim::replica::{Cluster, Stop, member};
 use quorate_tests::sim::world::Place;
@@ -44,7 +45,7 @@ impl Teller {
             .session
             .ask("put", PATIENCE, Repeat::Always, |c| {
                 let request = request.clone();
-                async move { c.put(request).await }
+                async move { c.admin.put(request).await }
             })
             .await;
         if answer.ok().is_none() {
@@ -59,7 +60,7 @@ impl Teller {
             .session
             .ask("get", PATIENCE, Repeat::Always, |c| {
                 let request = request.clone();
-                async move { c.get(request).await }
+                async move { c.admin.get(request, Linearizable).await }
             })
             .await;
         Some(answer.ok()?.value.annotation?.value.to_vec())
@@ -136,13 +137,13 @@ fn issue_seed_592_answers_from_before_confirm_no_leader() {
             // Its append requests arrive, but the answers are delayed.
             for number in 0..20 {
                 let cluster = cluster.clone();
-                let write = move |c: Arc<Coordinator>| async move {
+                let write = move |c: Arc<Subsystems>| async move {
                     let key = format!("another-{number}");
                     let request = PutRequest {
                         key,
                         ..PutRequest::default()
                     };
-                    c.put(request).await
+                    c.admin.put(request).await
                 };
                 tokio::spawn(async move {
                     let from = Place::Client(2);
@@ -158,8 +159,9 @@ fn issue_seed_592_answers_from_before_confirm_no_leader() {
                     tokio::spawn(async move {
                         tokio::time::sleep(Duration::from_millis(number)).await;
                         let key = "register".to_owned();
-                        let read =
-                            |c: Arc<Coordinator>| async move { c.get(GetRequest { key }).await };
+                        let read = |c: Arc<Subsystems>| async move {
+                            c.admin.get(GetRequest { key }, Linearizable).await
+                        };
                         let from = Place::Client(3);
                         cluster.call(from, former, "get", PATIENCE, read).await
                     })
@@ -198,7 +200,7 @@ async fn leaders_lose_what_they_sent(cluster: Arc<Cluster>) {
                 ..PutRequest::default()
             };
             tokio::spawn(async move {
-                let write = |c: Arc<Coordinator>| async move { c.put(request).await };
+                let write = |c: Arc<Subsystems>| async move { c.admin.put(request).await };
                 let from = Place::Client(2);
                 caller.call(from, leader, "put", PATIENCE, write).await
             });
@@ -234,7 +236,7 @@ async fn leading(cluster: &Cluster) -> Consensus {
     loop {
         let leader = cluster.leader().and_then(|id| cluster.running(id));
         match leader {
-            Some(leader) => return leader.coordinator.consensus().clone(),
+            Some(leader) => return leader.subsystems.node.consensus().clone(),
             None => tokio::time::sleep(Duration::from_millis(10)).await,
         }
     }
@@ -331,8 +333,10 @@ fn reads_do_not_keep_a_leader_without_a_quorum_in_office() {
             for _ in 0..40 {
                 let reader = cluster.clone();
                 tokio::spawn(async move {
-                    let get = |c: Arc<Coordinator>| async move {
-                        c.get(GetRequest { key: "key".into() }).await
+                    let get = |c: Arc<Subsystems>| async move {
+                        c.admin
+                            .get(GetRequest { key: "key".into() }, Linearizable)
+                            .await
                     };
                     reader
                         .call(Place::Client(2), former, "get", PATIENCE, get)
@@ -342,7 +346,7 @@ fn reads_do_not_keep_a_leader_without_a_quorum_in_office() {
             }
             let leads = |id: &MemberId| {
                 let replica = cluster.running(*id).unwrap();
-                replica.coordinator.consensus().leading_term().is_some()
+                replica.subsystems.node.consensus().leading_term().is_some()
             };
             if !followers.iter().any(leads) {
                 world.violation("no follower leads after two seconds".into());

@@ -3,7 +3,7 @@
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
-use quorate_coord::Coordinator;
+use quorate_leadership::Consistency::Linearizable;
 use quorate_rpc::proto::milvus::common::MsgBase;
 use quorate_rpc::proto::milvus::data::{
     AssignSegmentIdRequest, Binlog, FieldBinlog, SaveBinlogPathsRequest, SegmentIdRequest,
@@ -15,6 +15,7 @@ use quorate_rpc::proto::quorate::collection::{
 use quorate_rpc::proto::quorate::node::{GetCoverageRequest, GetCoverageResponse};
 use quorate_rpc::proto::quorate::row::RowRange;
 use quorate_rpc::status::Code;
+use quorate_server::Subsystems;
 use quorate_tests::sim::replica::Cluster;
 use quorate_tests::sim::workload::create;
 use quorate_tests::sim::{script, upgrade};
@@ -25,23 +26,32 @@ const PARTITION: &str = "p";
 /// Rows of each save.
 const ROWS: u32 = 5;
 
-async fn coverage(leader: &Coordinator, channel: &str) -> GetCoverageResponse {
+async fn coverage(leader: &Subsystems, channel: &str) -> GetCoverageResponse {
     let request = GetCoverageRequest {
         channel: channel.into(),
         ..Default::default()
     };
-    leader.get_coverage(request).await.unwrap()
+    leader
+        .coordinator
+        .get_coverage(request, Linearizable)
+        .await
+        .unwrap()
 }
 
 /// A save of the channel's owner to a new segment of a new partition, as yet without rows.
-async fn empty_save(user: &User, leader: &Coordinator) -> SaveBinlogPathsRequest {
+async fn empty_save(user: &User, leader: &Subsystems) -> SaveBinlogPathsRequest {
     let collection = create(&user.session, "docs", 1).await;
     let channel = collection.channels[0].clone();
     let request = CreatePartitionRequest {
         collection_id: collection.id,
         name: PARTITION.into(),
     };
-    let partition = leader.create_partition(request).await.unwrap().partition;
+    let partition = leader
+        .coordinator
+        .create_partition(request)
+        .await
+        .unwrap()
+        .partition;
     let partition_id = partition.unwrap().id;
     let owner = user.until("the channel is watched", async || {
         Some(coverage(leader, &channel).await).filter(|it| it.node_id != 0)
@@ -57,7 +67,7 @@ async fn empty_save(user: &User, leader: &Coordinator) -> SaveBinlogPathsRequest
         }],
         ..Default::default()
     };
-    let assigned = leader.assign_segment_id(request).await.unwrap();
+    let assigned = leader.coordinator.assign_segment_id(request).await.unwrap();
     SaveBinlogPathsRequest {
         base: Some(MsgBase {
             source_id: owner.node_id,
@@ -100,30 +110,42 @@ async fn a_save_meets_a_restore(cluster: Arc<Cluster>, lag: Duration) -> Code {
     let leader = user.until("a replica leads", async || {
         cluster.leader().and_then(|id| cluster.running(id))
     });
-    let leader = leader.await.unwrap().coordinator.clone();
+    let leader = leader.await.unwrap().subsystems.clone();
     let save = empty_save(&user, &leader).await;
-    leader.save_binlog_paths(with_rows(&save, 0)).await.unwrap();
+    leader
+        .coordinator
+        .save_binlog_paths(with_rows(&save, 0))
+        .await
+        .unwrap();
     let drop = DropPartitionRequest {
         collection_id: save.collection_id,
         name: PARTITION.into(),
     };
-    leader.drop_partition(drop).await.unwrap();
+    leader.coordinator.drop_partition(drop).await.unwrap();
 
-    let restore = leader.restore_partition(RestorePartitionRequest {
-        collection_id: save.collection_id,
-        id: save.partition_id,
-        ..Default::default()
-    });
+    let restore = leader
+        .coordinator
+        .restore_partition(RestorePartitionRequest {
+            collection_id: save.collection_id,
+            id: save.partition_id,
+            ..Default::default()
+        });
     let second = async {
         tokio::time::sleep(lag).await;
-        leader.save_binlog_paths(with_rows(&save, 1)).await
+        leader
+            .coordinator
+            .save_binlog_paths(with_rows(&save, 1))
+            .await
     };
     let (restored, second) = tokio::join!(restore, second);
     assert!(restored.unwrap().restored);
 
     let ranges = coverage(&leader, &save.channel).await.ranges;
     let named: u64 = ranges.iter().map(|range| range.to - range.from).sum();
-    let listed = leader.list_segments(ListSegmentsRequest::default()).await;
+    let listed = leader
+        .coordinator
+        .list_segments(ListSegmentsRequest::default(), Linearizable)
+        .await;
     let segment = listed.unwrap().segments.remove(0).info.unwrap();
     assert_eq!((named, segment.num_of_rows), (ROWS.into(), ROWS.into()));
     second.unwrap_err().code()

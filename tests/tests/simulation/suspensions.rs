@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_coord::Coordinator;
 use quorate_raft_store::MemberId;
 use quorate_rpc::proto::quorate::admin::RunGcRequest;
 use quorate_rpc::proto::quorate::oracle::AllocTimestampRequest;
+use quorate_server::Subsystems;
 use quorate_tests::sim::client::{Repeat, Session};
 use quorate_tests::sim::replica::Cluster;
 use quorate_tests::sim::world::Place;
@@ -18,7 +18,9 @@ async fn timestamp(cluster: &Arc<Cluster>) -> u64 {
     let session = Session::new(cluster.clone(), Place::Client(1));
     let answer = session
         .ask("timestamp", PATIENCE, Repeat::Always, |c| async move {
-            c.alloc_timestamp(AllocTimestampRequest { count: 1 }).await
+            c.coordinator
+                .alloc_timestamp(AllocTimestampRequest { count: 1 })
+                .await
         })
         .await;
     answer.ok().unwrap().value.first
@@ -40,8 +42,10 @@ fn a_suspended_leader_gives_no_timestamp_below_its_successors() {
             let calls: Vec<_> = (0..20)
                 .map(|_| {
                     let cluster = cluster.clone();
-                    let ask = |c: Arc<Coordinator>| async move {
-                        c.alloc_timestamp(AllocTimestampRequest { count: 1 }).await
+                    let ask = |c: Arc<Subsystems>| async move {
+                        c.coordinator
+                            .alloc_timestamp(AllocTimestampRequest { count: 1 })
+                            .await
                     };
                     tokio::spawn(async move {
                         let from = Place::Client(2);
@@ -70,8 +74,11 @@ fn garbage_is_collected_after_a_suspension() {
         timestamp(&cluster).await;
         upgrade::finish(cluster.clone()).await;
         cluster.suspend(MemberId(1), PATIENCE).await;
-        let coordinator = cluster.running(MemberId(1)).unwrap().coordinator.clone();
-        let collected = coordinator.run_gc(RunGcRequest { orphans: true }).await;
+        let coordinator = cluster.running(MemberId(1)).unwrap().subsystems.clone();
+        let collected = coordinator
+            .coordinator
+            .run_gc(RunGcRequest { orphans: true })
+            .await;
         if let Err(error) = collected {
             cluster.world.violation(error.to_string());
         }

@@ -7,17 +7,19 @@ use crate::lexer::{Token, starts_with, tree_length};
 const ROOT: &str = "crates/server/src";
 /// The top-level modules, lowest first. A module may import only from earlier ones. `lib.rs` is outside of the order.
 const ORDER: &[&str] = &[
+    "error",
     "config",
     "metrics",
-    "host",
+    "process",
+    "console",
+    "replica",
     "access",
     "membership",
     "monitor",
     "etcd",
     "grpc",
-    "console",
     "ports",
-    "replica",
+    "limits",
 ];
 /// This includes `lib.rs`.
 const TOP_LEVEL_FILES_MAX: usize = 15;

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use quorate_leadership::CoordError;
+use quorate_leadership::ApiError;
 use quorate_meta::pb::{BackupDestination, update_backup::Update};
 use quorate_meta::{RejectReason, feature};
 use quorate_rpc::proto::quorate::admin::AdoptBackupTargetResponse;
@@ -157,8 +157,8 @@ impl Backup {
     ///
     /// # Errors
     /// This replica does not lead, the cluster is a drill or not fully upgraded, or the target cannot be written.
-    pub async fn adopt_target(&self) -> Result<AdoptBackupTargetResponse, CoordError> {
-        let rejected = |why: String| CoordError::Rejected(RejectReason::IllegalState, why);
+    pub async fn adopt_target(&self) -> Result<AdoptBackupTargetResponse, ApiError> {
+        let rejected = |why: String| ApiError::Rejected(RejectReason::IllegalState, why);
         if !self.node.is_leading() {
             return Err(self.node.not_leading());
         }

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use quorate_meta::feature;
 use quorate_meta::pb::update_backup::Update;
+use quorate_runtime::millis;
 
 use super::Scope;
-use crate::retention::ms;
 use crate::subsystem::Backup;
 
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -27,7 +27,7 @@ pub(super) async fn run(backup: &Backup, scope: &Scope) -> Infallible {
                 .survey_error
                 .as_ref()
                 .or(progress.archive_error.as_ref());
-            (ms(progress.lag()), error.is_some())
+            (millis(progress.lag()), error.is_some())
         };
         let is_behind = (lag_ms > NORMAL_LAG_MS || is_failing) && backup.active_scope().is_some();
         let since_ms = match is_behind {

@@ -7,7 +7,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_leadership::CoordError;
+use quorate_leadership::ApiError;
 use tokio::time::sleep;
 
 use super::Scope;
@@ -98,7 +98,7 @@ async fn save(backup: &Backup, scope: &Scope) -> Result<SnapshotName, BackupErro
     // A corrupt table would be copied as it is, and in time such snapshots would replace the sound ones.
     let scrubbed = backup.node.consensus().store().scrub_in_background().await;
     scrubbed
-        .map_err(|error| CoordError::Internal(format!("the state failed verification: {error}")))?;
+        .map_err(|error| ApiError::Internal(format!("the state failed verification: {error}")))?;
     scope.epoch.confirm().await?;
     // The key may have changed during the scrub.
     let survey = scope.wait_for(|it| it.survey.clone()).await;

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use quorate_leadership::CoordError;
+use quorate_leadership::ApiError;
 use quorate_meta::pb::{BackupVerification, update_backup::Update};
 use quorate_raft_store::MemberId;
+use quorate_runtime::millis;
 
-use crate::retention::ms;
 use crate::subsystem::Backup;
 
 /// The longest wait for a cluster's first test, and for the next one after a failure.
@@ -24,8 +24,8 @@ impl Backup {
         // A time in the future comes from a wrong clock.
         let age_ms = |last: BackupVerification| self.node.clocks_ms().abs_diff(last.at_ms);
         let is_due = match (row.failed, row.verified) {
-            (Some(failed), _) => age_ms(failed) >= ms(interval.min(SOON)),
-            (None, Some(verified)) => age_ms(verified) >= ms(interval),
+            (Some(failed), _) => age_ms(failed) >= millis(interval.min(SOON)),
+            (None, Some(verified)) => age_ms(verified) >= millis(interval),
             (None, None) => scope.began.elapsed() >= interval.min(SOON),
         };
         let progress = scope.progress.borrow();
@@ -45,7 +45,7 @@ impl Backup {
         &self,
         replica: MemberId,
         outcome: Result<u64, String>,
-    ) -> Result<(), CoordError> {
+    ) -> Result<(), ApiError> {
         let scope = self.active_scope().ok_or_else(|| self.node.not_leading())?;
         scope.update(|it| it.declined = None);
         let (index, problem) = match outcome {

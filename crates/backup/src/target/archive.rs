@@ -5,12 +5,12 @@
 
 use bytes::Bytes;
 use futures::{Stream, StreamExt, TryStreamExt, stream};
-use quorate_leadership::CoordError;
+use quorate_leadership::ApiError;
 use quorate_raft_store::runtime::run_blocking;
 use quorate_raft_store::{Entry, LogPiece, PIECE_BYTES_MAX, PieceHeader};
 
 use super::{PieceName, Target, local};
-use crate::error::{BackupError, in_time};
+use crate::error::{BackupError, with_stall_timeout};
 
 /// The directory of all archives at a target.
 const DIRECTORY: &str = "log";
@@ -40,7 +40,7 @@ impl Target {
         };
         let place = self.place_of(directory);
         let objects = stream::try_unfold((listing, place), |(mut listing, place)| async move {
-            let next = in_time("list", &place, listing.try_next()).await?;
+            let next = with_stall_timeout("list", &place, listing.try_next()).await?;
             Ok(next.map(|object| (object, (listing, place))))
         });
         objects.try_filter_map(move |object| {
@@ -73,7 +73,8 @@ impl Target {
     /// The clusters that have an archive directory.
     pub(crate) async fn archived_clusters(&self) -> Result<Vec<String>, BackupError> {
         let (path, place) = (self.path(DIRECTORY), self.place_of(DIRECTORY));
-        let listing = in_time("list", &place, self.store.list_with_delimiter(Some(&path))).await?;
+        let listing =
+            with_stall_timeout("list", &place, self.store.list_with_delimiter(Some(&path))).await?;
         let directories = listing.common_prefixes.iter();
         Ok(directories
             .filter_map(|path| Some(path.filename()?.to_owned()))
@@ -114,7 +115,7 @@ impl Archive {
             return Ok(());
         };
         let creating = local::create_directory(root.join(self.directory()));
-        in_time("create", &self.target.place_of(&self.directory()), creating).await
+        with_stall_timeout("create", &self.target.place_of(&self.directory()), creating).await
     }
 
     /// The pieces that end at `index` or later, in order.
@@ -136,7 +137,7 @@ impl Archive {
         run_blocking(|| {
             let (id, file) = LogPiece::encode(header, entries);
             let file = self.target.encryption.encrypt(file).map_err(|error| {
-                CoordError::Internal(format!("cannot encrypt a log piece: {error}"))
+                ApiError::Internal(format!("cannot encrypt a log piece: {error}"))
             })?;
             let name = PieceName::of(id, header, entries);
             Ok(EncodedPiece { name, file })
@@ -199,7 +200,7 @@ impl Archive {
             return Ok(());
         };
         let is_old = move |name: &str| PieceName::parse(name).is_some_and(|name| name.last < index);
-        in_time(
+        with_stall_timeout(
             "clean up",
             self.target.display_name(),
             local::delete_unfinished(directory, is_old),

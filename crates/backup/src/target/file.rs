@@ -22,7 +22,7 @@ use tokio::io::{AsyncWrite, AsyncWriteExt};
 
 use super::local::{self, LocalFile};
 use crate::encryption::Encryption;
-use crate::error::{BackupError, in_time};
+use crate::error::{BackupError, with_stall_timeout};
 
 /// Parts of an upload in flight.
 const PARTS_UNDER_WAY: usize = 4;
@@ -97,22 +97,22 @@ impl Writer {
             while let Some(plain) = next {
                 let chunk = encoder.push(plain).map_err(broken)?;
                 bytes += chunk.len() as u64;
-                in_time("write", place, self.put(chunk)).await?;
+                with_stall_timeout("write", place, self.put(chunk)).await?;
                 next = frames.next().await.transpose().map_err(broken)?;
                 check(next.as_ref()).map_err(broken)?;
             }
             let rest = encoder.finish().map_err(broken)?;
             bytes += rest.len() as u64;
-            in_time("write", place, self.put(rest)).await?;
+            with_stall_timeout("write", place, self.put(rest)).await?;
             Ok(bytes)
         };
         match fill.await {
             Ok(bytes) => {
-                in_time("write", place, self.finish()).await?;
+                with_stall_timeout("write", place, self.finish()).await?;
                 Ok(bytes)
             }
             Err(error) => {
-                if let Err(left) = in_time("delete", place, self.abort()).await {
+                if let Err(left) = with_stall_timeout("delete", place, self.abort()).await {
                     tracing::warn!(error = %left, "failed to delete the parts of an aborted snapshot");
                 }
                 Err(error)
@@ -181,7 +181,7 @@ impl SnapshotFile {
                 let directory = file.parent().filter(|it| !it.as_os_str().is_empty());
                 let directory = directory.unwrap_or(FilePath::new("."));
                 let url = directory.display().to_string();
-                in_time(
+                with_stall_timeout(
                     "create",
                     &url,
                     local::create_directory(directory.to_owned()),
@@ -217,9 +217,9 @@ impl SnapshotFile {
         check: impl FnMut(Option<&Bytes>) -> io::Result<()>,
     ) -> Result<u64, BackupError> {
         let writer = match &self.local {
-            Some(path) => {
-                Writer::Local(in_time("write", &self.place, LocalFile::begin(path.clone())).await?)
-            }
+            Some(path) => Writer::Local(
+                with_stall_timeout("write", &self.place, LocalFile::begin(path.clone())).await?,
+            ),
             None => {
                 let part_bytes = (bytes_estimate / PARTS_MAX).max(PART_BYTES_MIN) as usize;
                 let upload =
@@ -241,7 +241,7 @@ impl SnapshotFile {
                 let reading = file
                     .store
                     .get_range(&file.path, begin..size.min(begin + READ_BYTES));
-                in_time("read", &file.place, reading)
+                with_stall_timeout("read", &file.place, reading)
                     .await
                     .map_err(io::Error::other)
             }
@@ -250,7 +250,7 @@ impl SnapshotFile {
     }
 
     async fn read(&self) -> Result<FrameReader, BackupError> {
-        let size = in_time("read", &self.place, self.store.head(&self.path))
+        let size = with_stall_timeout("read", &self.place, self.store.head(&self.path))
             .await?
             .size;
         let failed = |error| read_failed(&self.place, 0, error);

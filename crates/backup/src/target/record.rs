@@ -7,7 +7,7 @@ use object_store::ObjectStoreExt;
 use serde::{Deserialize, Serialize};
 
 use super::{RecordName, Target};
-use crate::error::{BackupError, in_time};
+use crate::error::{BackupError, with_stall_timeout};
 
 const FORMAT: u32 = 1;
 const RECORD_BYTES_MAX: u64 = 1 << 20;
@@ -62,6 +62,6 @@ impl Target {
                 found => found.map(|_| true),
             }
         };
-        in_time("read", &self.place_of(&name), checking).await
+        with_stall_timeout("read", &self.place_of(&name), checking).await
     }
 }

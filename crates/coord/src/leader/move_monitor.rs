@@ -1,11 +1,11 @@
 //! Tracks channel moves, because balancing waits until no channel has moved for a while (`docs/rules.md` §5.5).
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 use parking_lot::Mutex;
 use quorate_meta::DataNodeId;
 use quorate_meta::plan::channel_balance::MoveActivity;
+use quorate_runtime::millis;
 use tokio::time::Instant;
 
 /// What this leader has seen of moves. A new leader starts without it.
@@ -59,12 +59,11 @@ impl MoveMonitor {
     /// Whether channels are being balanced, or else for how long none has moved.
     pub fn activity(&self) -> MoveActivity {
         let seen = self.0.lock();
-        let ms = |since: Duration| u64::try_from(since.as_millis()).unwrap_or(u64::MAX);
         match seen.balanced {
             Some(_) => MoveActivity::Balancing,
             None => MoveActivity::Still {
-                for_ms: ms(seen.since.elapsed()),
-                looked_ms: seen.looked.map(|at| ms(at.elapsed())),
+                for_ms: millis(seen.since.elapsed()),
+                looked_ms: seen.looked.map(|at| millis(at.elapsed())),
             },
         }
     }
@@ -84,6 +83,8 @@ impl MoveMonitor {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
 
     const SECOND: Duration = Duration::from_secs(1);

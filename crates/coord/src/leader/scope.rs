@@ -11,52 +11,22 @@ use quorate_leadership::Epoch;
 use quorate_meta::{DataNodeId, Ts};
 use quorate_replica::Consensus;
 use quorate_replica::machine::LeaseClock;
-use quorate_rpc::proto::quorate::node::Speeds;
 use tokio::sync::watch;
-use tokio::time::Instant;
 
 use super::grants::Grants;
 use super::move_monitor::MoveMonitor;
 use super::node_shortage::ShortageMonitor;
+use super::nodes::{IndexSlots, NodeInfos, NodeLease};
+use super::object_findings::ObjectFindings;
 use super::order_failures::OrderFailures;
 use super::scan_schedule::ScanSchedule;
 use super::speed_monitor::SpeedMonitor;
+use super::store_ownership::StoreOwnership;
 use super::ticked_channels::TickedChannels;
-use crate::loops::gc::StoreOwnership;
 use crate::metrics::Flushes;
-use crate::milvus::{IndexSlots, RootClock};
-use crate::object_check::ObjectFindings;
-use crate::service::NodeInfos;
+use crate::milvus::RootClock;
 use crate::settings::LeaderPolicy;
 use crate::shared_answer::SharedAnswer;
-
-/// A data node's lease, as this leader knows it.
-#[derive(Clone, Debug)]
-pub struct NodeLease {
-    /// When the last heartbeat came, or the epoch began, by the [clock of leases](LeaseClock).
-    pub renewed: Instant,
-    /// Rows it holds in memory.
-    pub buffered_rows: u64,
-    /// Bytes it holds in memory.
-    pub buffered_bytes: u64,
-    /// What keeps it from writing them out; empty when nothing does.
-    pub problem: String,
-    /// How fast it works, if it tells.
-    pub speeds: Option<Speeds>,
-}
-
-impl NodeLease {
-    /// A lease that begins now, of a node that has not reported anything yet.
-    pub fn begin(clock: &LeaseClock) -> Self {
-        Self {
-            renewed: clock.now(),
-            buffered_rows: 0,
-            buffered_bytes: 0,
-            problem: String::new(),
-            speeds: None,
-        }
-    }
-}
 
 /// The DataCoord's state in one [`Epoch`], to which it dereferences.
 pub struct Scope {

@@ -4,15 +4,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use parking_lot::Mutex;
+use quorate_admin::alarm::Alarm;
 use quorate_meta::DataNodeId;
 use quorate_meta::plan::slowness::{
     Baseline, Measured, Pace, SlowWork, Slowness, Work, find_slow_work,
 };
 use quorate_rpc::proto::quorate::node::{Speed, Speeds};
+use quorate_runtime::millis;
 use tokio::time::Instant;
 
 use super::NodeLease;
-use crate::alarm::Alarm;
 
 /// Most slow data nodes that an alarm names.
 const NAMED_MAX: usize = 5;
@@ -44,7 +45,7 @@ impl SpeedMonitor {
             });
             (leases.keys().copied().collect(), told.collect())
         };
-        let now_ms = u64::try_from(self.began.elapsed().as_millis()).unwrap_or(u64::MAX);
+        let now_ms = millis(self.began.elapsed());
         let mut slow = self.slow.lock();
         let before = slow.clone();
         slow.nodes.retain(|(_, node), _| nodes.contains(node));

@@ -6,6 +6,7 @@ use quorate_meta::command::Command;
 use quorate_meta::feature::CHANNELS_APART;
 use quorate_meta::model::channel::belongs_to_root_coord;
 use quorate_meta::{State, Ts, pb};
+use quorate_runtime::millis;
 
 use crate::coordinator::Coordinator;
 use crate::leader::Scope;
@@ -14,7 +15,7 @@ use crate::leader::Scope;
 /// a watch to do so itself.
 pub(super) async fn round(coordinator: &Coordinator, scope: &Scope) {
     let patience = coordinator.settings().policy.channel_watch_timeout;
-    let patience_ms = u64::try_from(patience.as_millis()).unwrap_or(u64::MAX);
+    let patience_ms = millis(patience);
     let unannounced = unannounced(&coordinator.state(), scope.clock.stamp(), patience_ms);
     // Proposed separately, so that one that is refused does not hold up the others.
     let announcing = unannounced.into_iter().map(|channel| async move {

@@ -296,7 +296,7 @@ async fn ask(
             let info = operation(coordinator, row, owner);
             let request = ChannelOperationsRequest { infos: vec![info] };
             match coordinator
-                .data_nodes()
+                .data_nodes
                 .notify_channel(address, request, timeout)
                 .await
             {
@@ -320,7 +320,7 @@ async fn ask(
                 ..Default::default()
             };
             match coordinator
-                .data_nodes()
+                .data_nodes
                 .channel_progress(address, request, timeout)
                 .await
             {

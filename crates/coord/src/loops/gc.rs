@@ -16,7 +16,7 @@ mod owner;
 mod policies;
 
 pub(crate) use orphans::OrphanScan;
-pub(crate) use owner::{StoreOwnership, claim_by_order, may_end_restore, run as settle_owner};
+pub(crate) use owner::{claim_by_order, may_end_restore, run as settle_owner};
 pub(crate) use policies::GcPolicies;
 
 use std::fmt;
@@ -34,7 +34,8 @@ use tokio::time::Instant;
 
 use super::tombstones;
 use crate::coordinator::Coordinator;
-use crate::error::{CoordError, Result};
+use crate::error::{ApiError, Result};
+use crate::leader::StoreOwnership;
 use crate::leader::{ScanKind, Scope};
 use crate::metrics;
 use crate::milvus::found_by;
@@ -222,7 +223,7 @@ pub(crate) fn may_collect(
     scope: &Scope,
 ) -> std::result::Result<(), Obstacle> {
     match coordinator.objects() {
-        Some(_) if coordinator.backup().alarms().behind.is_some() => Err(Obstacle::BackupBehind),
+        Some(_) if (coordinator.retention)().is_behind => Err(Obstacle::BackupBehind),
         Some(_) => may_end_tolerances(coordinator, scope),
         None => Err(Obstacle::NoStore),
     }
@@ -307,7 +308,7 @@ pub(crate) async fn round(
 async fn collect(coordinator: &Coordinator, scope: &Scope, done: &mut GcTotals) -> Result<()> {
     let _single = scope.gc_round.lock().await;
     let gc = Gc::of(coordinator, scope)?;
-    correct_clocks(coordinator.node(), scope).await?;
+    correct_clocks(&coordinator.node, scope).await?;
     owner::read_ownership(&gc).await?;
     metrics::GC_ROUNDS.increment(1);
     let condemned = condemn::run(&gc, done).await;
@@ -331,7 +332,7 @@ async fn look_and_collect(
             "Milvus's own DataCoord holds the metadata, so Milvus's files are not orphans",
         )));
     }
-    correct_clocks(coordinator.node(), scope).await?;
+    correct_clocks(&coordinator.node, scope).await?;
     match owner::claim_if_known(&gc).await? {
         StoreOwnership::Own(_) => {
             let started = Instant::now();
@@ -353,10 +354,6 @@ pub(crate) async fn look_for_orphans(
 ) -> Result<OrphanScan> {
     let gc = Gc::of(coordinator, scope)?;
     orphans::scan_orphans(&gc).await
-}
-
-fn ms(duration: Duration) -> u64 {
-    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
 /// What every part of a round needs.
@@ -458,13 +455,13 @@ impl<'a> Gc<'a> {
     }
 }
 
-fn store_failed(error: crate::outbound::objects::ObjectsError) -> CoordError {
-    CoordError::Internal(error.to_string())
+fn store_failed(error: crate::outbound::objects::ObjectsError) -> ApiError {
+    ApiError::Internal(error.to_string())
 }
 
 /// Trying again at once would not help, so this is not `NotReady`.
-fn refused(obstacle: &Obstacle) -> CoordError {
-    CoordError::Rejected(
+fn refused(obstacle: &Obstacle) -> ApiError {
+    ApiError::Rejected(
         RejectReason::IllegalState,
         format!("garbage collection cannot run: {obstacle}"),
     )

@@ -4,13 +4,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorate_admin::alarm::Alarm;
 use tokio::time::sleep;
 
-use super::gc::StoreOwnership;
-use crate::alarm::Alarm;
 use crate::coordinator::Coordinator;
 use crate::error::Result;
 use crate::leader::Scope;
+use crate::leader::StoreOwnership;
 
 /// Time until a leader's first pass, and between two passes.
 const FIRST_PAUSE: Duration = Duration::from_secs(600);
@@ -32,7 +32,7 @@ pub(super) async fn run(coordinator: Arc<Coordinator>, scope: Arc<Scope>) {
         () = passes(&coordinator, &scope) => {}
         () = rechecks(&coordinator, &scope) => {}
     }
-    coordinator.alarms().set(Alarm::FilesMissing, None);
+    coordinator.alarms.set(Alarm::FilesMissing, None);
 }
 
 async fn passes(coordinator: &Coordinator, scope: &Scope) {

@@ -23,7 +23,7 @@ use tokio::time::Instant;
 
 use super::stalls::Stalls;
 use crate::coordinator::Coordinator;
-use crate::error::CoordError;
+use crate::error::ApiError;
 use crate::leader::grants::{ChannelGrants, SealGuard};
 use crate::leader::{NodeOrder, Scope};
 use crate::metrics;
@@ -366,7 +366,7 @@ async fn seal(coordinator: &Coordinator, scope: &Scope, channel: &str) -> Sealed
             Sealed::Some
         }
         Err(error) => {
-            if matches!(error, CoordError::Unknown(_)) {
+            if matches!(error, ApiError::Unknown(_)) {
                 // The seals may yet be applied, and would not cover grants made from here on.
                 sealing.done();
             }
@@ -475,7 +475,7 @@ async fn dispatch_segments(
         channel_name: channel.to_string(),
         ..Default::default()
     };
-    let (nodes, own) = (coordinator.data_nodes().clone(), scope.clone());
+    let (nodes, own) = (coordinator.data_nodes.clone(), scope.clone());
     let (coordinator, channel) = (coordinator.clone(), channel.clone());
     memory.call(scope, is_confirmed, async move {
         own.flushes.asked(collection, &segments);
@@ -527,7 +527,7 @@ fn dispatch_channel(
         flush_ts,
         channels: vec![channel.to_string()],
     };
-    let (nodes, own) = (coordinator.data_nodes().clone(), scope.clone());
+    let (nodes, own) = (coordinator.data_nodes.clone(), scope.clone());
     let (coordinator, channel) = (coordinator.clone(), channel.clone());
     memory.call(scope, false, async move {
         let flushed = nodes.flush_channels(&address, request, DISPATCH_TIMEOUT);

@@ -27,7 +27,6 @@ pub(super) async fn run(coordinator: Arc<Coordinator>, scope: Arc<Scope>) {
     let mut done = Done::new();
     loop {
         finish(&coordinator, &scope, &mut done).await;
-        forget_tokens(&coordinator, &scope).await;
         if !scope.next_round(&wakes.drops, SWEEP).await {
             return;
         }
@@ -152,25 +151,6 @@ fn rest_of<'a>(state: &'a State, row: &pb::CollectionRow) -> impl Iterator<Item 
         .filter(|segment| state.effective_state(segment) == SegmentState::Dropped)
         .filter(|segment| !state.can_return(segment))
         .map(|segment| segment.id.0)
-}
-
-/// Forgets expired request tokens, but only after time has run evenly for as long as tokens live. Otherwise a
-/// leader whose wall clock is ahead would forget its predecessor's tokens at once, and a retried request would take
-/// effect twice.
-async fn forget_tokens(coordinator: &Coordinator, scope: &Scope) {
-    let now = scope.clock.stamp();
-    if scope.clock.even_for() < coordinator.settings().policy.token_ttl {
-        return;
-    }
-    while coordinator.state().has_expired_tokens(now) {
-        if let Err(error) = scope
-            .propose_fenced_at(now, Command::ExpireTokens(pb::ExpireTokens {}))
-            .await
-        {
-            tracing::info!(%error, "failed to remove expired request tokens; will retry");
-            return;
-        }
-    }
 }
 
 #[cfg(test)]

@@ -3,16 +3,14 @@
 
 use std::collections::BTreeMap;
 
-use metrics_exporter_prometheus::PrometheusBuilder;
 use quorate_meta::DataNodeId;
 use quorate_meta::model::DataNode;
 use quorate_meta::model::compaction::{KINDS, kind_name, state_name};
 use quorate_meta::pb::CompactionState;
-use quorate_runtime::metrics::{
-    Declared, Gauge, Label, Metric, Publisher, declare, with_local_recorder,
-};
+use quorate_runtime::metrics::Declared;
+use quorate_runtime::metrics::{Gauge, Label, Metric, Publisher, declare};
 
-use super::{COMPACTION_TYPE, collections, declared};
+use super::{COMPACTION_TYPE, collections};
 use crate::coordinator::Coordinator;
 use crate::leader::Scope;
 use crate::loops::jobs::TIMED_OUT;
@@ -111,26 +109,31 @@ declare! {
     });
 }
 
-/// The cluster's metrics in Prometheus's format; empty on a replica that does not lead.
-pub fn of_cluster(coordinator: &Coordinator) -> String {
+/// All of the DataCoord's metrics.
+pub fn declared() -> impl Iterator<Item = &'static Declared> {
+    [
+        super::WHILE_LEADING,
+        METRICS,
+        collections::METRICS,
+        super::flushes::METRICS,
+        super::garbage::METRICS,
+    ]
+    .into_iter()
+    .flatten()
+}
+
+/// Sets the gauges that are computed from the state, if this replica is the leader. Returns the flush histograms as
+/// text, because they are not kept in a recorder.
+pub fn record_cluster(coordinator: &Coordinator) -> String {
     let Ok(scope) = coordinator.scope() else {
         return String::new();
     };
-    // This recorder gets gauges only, because flushes have buckets of their own.
-    let recorder = PrometheusBuilder::new().build_recorder();
-    with_local_recorder(&recorder, || {
-        declared()
-            .filter(|it| it.metric.publisher == Publisher::Leader)
-            .for_each(Declared::describe);
-        totals(coordinator);
-        collections::tell(coordinator, &scope);
-        channels(coordinator);
-        ticks(coordinator, &scope);
-        compactions(coordinator);
-        coordinator.etcd().record_store_metrics();
-        coordinator.backup().record_metrics();
-    });
-    recorder.handle().render() + &scope.flushes.render(&coordinator.state())
+    totals(coordinator);
+    collections::tell(coordinator, &scope);
+    channels(coordinator);
+    ticks(coordinator, &scope);
+    compactions(coordinator);
+    scope.flushes.render(&coordinator.state())
 }
 
 fn totals(coordinator: &Coordinator) {

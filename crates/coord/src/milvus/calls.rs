@@ -44,7 +44,7 @@ pub(crate) async fn names_below(
         limit: most,
         ..Default::default()
     };
-    Ok(coordinator.etcd().range(request).await?.kvs)
+    Ok(coordinator.etcd.range(request).await?.kvs)
 }
 
 /// Deletes all keys with a prefix.
@@ -66,7 +66,7 @@ pub(crate) async fn settle_changes(scope: &Scope) -> EtcdResult<()> {
 
 /// The first session key by which a Milvus finds this cluster, whatever its root path.
 pub(crate) async fn found_by(coordinator: &Coordinator) -> EtcdResult<Option<String>> {
-    let keys = coordinator.etcd().search(|rows| lease_keys(rows, LEASE));
+    let keys = coordinator.etcd.search(|rows| lease_keys(rows, LEASE));
     let first = keys.await?.into_iter().next();
     Ok(first.map(|key| String::from_utf8_lossy(&key).into_owned()))
 }
@@ -88,7 +88,7 @@ pub(crate) async fn write_registration(scope: &Scope, txn: TxnRequest) -> EtcdRe
 /// Deletes the session keys, all at once: from then on their Milvus looks for another DataCoord.
 pub(crate) async fn unregister(coordinator: &Coordinator, scope: &Scope) -> EtcdResult<()> {
     let lease = coordinator
-        .etcd()
+        .etcd
         .read(|rows| quorate_etcd::lease(rows, LEASE))?;
     if lease.is_none() {
         return Ok(());

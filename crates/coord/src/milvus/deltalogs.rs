@@ -14,7 +14,7 @@ use quorate_meta::{SegmentId, State, pb};
 use quorate_objects::LogPath;
 
 use crate::coordinator::Coordinator;
-use crate::error::{CoordError, Result};
+use crate::error::{ApiError, Result};
 use crate::leader::Scope;
 use crate::reported_logs::future_segment;
 
@@ -56,7 +56,7 @@ impl Coordinator {
             return Ok(());
         }
         let failed =
-            |error: String| CoordError::Internal(format!("failed to copy a deltalog: {error}"));
+            |error: String| ApiError::Internal(format!("failed to copy a deltalog: {error}"));
         if self.state().is_drill() {
             return Err(failed(
                 "this cluster was restored as a drill, and writes no objects".into(),

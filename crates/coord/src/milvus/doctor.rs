@@ -32,7 +32,7 @@ use survey::Survey;
 
 pub use super::stored::KeySource;
 pub use catalog::CHECKPOINT_LAG_MAX;
-pub use findings::{Check, EXAMPLES_MAX, counted, format_age};
+pub use findings::{Check, EXAMPLES_MAX, Severity, counted, format_age};
 pub use quorate_etcd_server::{EtcdError, EtcdResult};
 pub use roots::{Roots, find_roots};
 pub use sessions::{Session, find_sessions};

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorate_leadership::Consistency::Linearizable;
 use quorate_meta::command::{Command, CommandOutcome};
 use quorate_meta::model::{DataNode, SegmentState};
 use quorate_meta::plan::flush::flush_target;
@@ -23,7 +24,7 @@ use quorate_rpc::proto::milvus::msg::MsgPosition;
 use quorate_rpc::status::{self, Code};
 
 use crate::coordinator::Coordinator;
-use crate::error::{CoordError, Result, no_segment};
+use crate::error::{ApiError, Result, no_segment};
 use crate::outbound::{base_for, registered_endpoint};
 use crate::service::info::check_id_count;
 
@@ -48,7 +49,7 @@ impl Coordinator {
     pub async fn import(&self, request: ImportTaskRequest) -> Result<ImportTaskResponse> {
         let scope = self.scope()?;
         let task = check_task(request.import_task.as_ref())?;
-        self.barrier().await?;
+        self.node.barrier(Linearizable).await?;
         if let Some(node) = self.state().importer_of(task) {
             return Ok(given_to(node.0));
         }
@@ -60,7 +61,7 @@ impl Coordinator {
             .map(DataNodeId)
             .collect();
         let node = importer(&self.state(), &live, &working).cloned();
-        let place = self.imports().clone().try_acquire_owned();
+        let place = self.imports.clone().try_acquire_owned();
         let (Some(node), Ok(place)) = (node, place) else {
             let reason = "no data node is free for another bulk insert; retry later";
             return Ok(ImportTaskResponse {
@@ -77,15 +78,15 @@ impl Coordinator {
             CommandOutcome::Done(_) => {}
             CommandOutcome::Already(reply) => return Ok(given_to(reply.id)),
             CommandOutcome::Rejected(reason, detail) => {
-                return Err(CoordError::Rejected(reason, detail));
+                return Err(ApiError::Rejected(reason, detail));
             }
         }
-        let (nodes, endpoint) = (self.data_nodes().clone(), registered_endpoint(&node));
+        let (nodes, endpoint) = (self.data_nodes.clone(), registered_endpoint(&node));
         let request = ImportTaskRequest {
             base: base_for(node.id),
             ..request
         };
-        let stopping = self.node().stopping().clone();
+        let stopping = self.node.stopping().clone();
         tokio::spawn(quorate_runtime::tasks::run_once("import", async move {
             let _held = place;
             let imported = tokio::select! {
@@ -129,7 +130,7 @@ impl Coordinator {
         request: SaveImportSegmentRequest,
     ) -> Result<common::Status> {
         let (save, ts) = files_of(&request)?;
-        self.barrier().await?;
+        self.node.barrier(Linearizable).await?;
         let later = |problem: &dyn std::fmt::Display| {
             let reason = format!("segment {} is not saved yet: {problem}", request.segment_id);
             Ok(status::fail(Code::ServiceNotReady, reason))
@@ -152,7 +153,7 @@ impl Coordinator {
             stats_log: save.field2_statslog_paths.clone(),
         };
         let endpoint = registered_endpoint(&owner);
-        let nodes = self.data_nodes();
+        let nodes = &self.data_nodes;
         let place = match nodes.add_import_segment(&endpoint, add, ADD_TIMEOUT).await {
             // From Milvus 2.3.6 on, data nodes send none.
             Ok(place) if place.is_empty() => match self.checkpoint_id(&request.channel_name) {
@@ -171,7 +172,7 @@ impl Coordinator {
         let saved = self.save_binlog_paths(owners_save(save, (owner.id, epoch), position));
         match saved.await {
             // Another data node has the channel by now, and does not know the segment.
-            Err(CoordError::Rejected(RejectReason::ChannelNotFound, problem)) => later(&problem),
+            Err(ApiError::Rejected(RejectReason::ChannelNotFound, problem)) => later(&problem),
             saved => saved,
         }
     }
@@ -195,7 +196,7 @@ impl Coordinator {
             return Err(no_segment(id));
         };
         if !segment.is_importing || *segment.channel != **channel {
-            return Err(CoordError::Invalid(format!(
+            return Err(ApiError::Invalid(format!(
                 "segment {id} was not opened for a bulk insert into channel {}",
                 truncate(channel)
             )));
@@ -217,7 +218,7 @@ impl Coordinator {
     ) -> Result<common::Status> {
         check_id_count(request.segment_ids.len())?;
         let scope = self.scope()?;
-        self.barrier().await?;
+        self.node.barrier(Linearizable).await?;
         let (mut importing, mut missing) = (Vec::new(), None);
         self.in_slices(&request.segment_ids, |state, slice| {
             for &id in slice {
@@ -263,7 +264,7 @@ fn given_to(datanode_id: i64) -> ImportTaskResponse {
 fn check_task(task: Option<&ImportTask>) -> Result<i64> {
     match task {
         Some(task) if !task.files.is_empty() && !task.channel_names.is_empty() => Ok(task.task_id),
-        _ => Err(CoordError::Invalid(
+        _ => Err(ApiError::Invalid(
             "a bulk insert needs a task with files and channels".into(),
         )),
     }
@@ -280,7 +281,7 @@ fn files_of(request: &SaveImportSegmentRequest) -> Result<(&SaveBinlogPathsReque
     });
     start.ok_or_else(|| {
         let id = request.segment_id;
-        CoordError::Invalid(format!(
+        ApiError::Invalid(format!(
             "save_binlog_path_req must include the files and the start position of segment {id}"
         ))
     })
@@ -381,7 +382,7 @@ mod tests {
             save(|save| save.start_positions[0].start_position = None),
         ] {
             let refused = files_of(&odd);
-            assert!(matches!(refused, Err(CoordError::Invalid(_))), "{odd:?}");
+            assert!(matches!(refused, Err(ApiError::Invalid(_))), "{odd:?}");
         }
 
         let task = ImportTask {
@@ -396,7 +397,7 @@ mod tests {
             ..task
         };
         for odd in [None, Some(&no_files)] {
-            assert!(matches!(check_task(odd), Err(CoordError::Invalid(_))));
+            assert!(matches!(check_task(odd), Err(ApiError::Invalid(_))));
         }
     }
 }

@@ -1,17 +1,16 @@
 //! The capacity of Milvus's index nodes, from GetJobStats: the number of concurrent builds, and disk support.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures::future::join_all;
-use parking_lot::Mutex;
 use quorate_meta::DataNodeId;
 use quorate_meta::pb::NodeRole;
 use quorate_rpc::proto::milvus::index::{CreateIndexRequest, GetJobStatsResponse};
+use quorate_rpc::status::Code;
 use tokio::time::Instant;
 
 use crate::coordinator::Coordinator;
-use crate::error::{CoordError, Result};
+use crate::error::{ApiError, Result};
 use crate::leader::Scope;
 use crate::outbound::registered_endpoint;
 
@@ -20,17 +19,6 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 const VALID_FOR: Duration = Duration::from_secs(30);
 /// The index type that needs `indexNode.enableDisk`.
 const DISKANN: &str = "DISKANN";
-
-/// How many builds each index node runs at a time, and when it was asked. `None`: it did not respond.
-#[derive(Debug, Default)]
-pub(crate) struct IndexSlots(Mutex<BTreeMap<DataNodeId, (Instant, Option<u32>)>>);
-
-impl IndexSlots {
-    /// `None`: not known.
-    pub fn of(&self, node: DataNodeId) -> Option<u32> {
-        self.0.lock().get(&node)?.1
-    }
-}
 
 /// `indexNode.scheduler.buildParallel`, by what is free and what is in use. Without a free slot, builds may be queued.
 fn slots_of(stats: &GetJobStatsResponse) -> u32 {
@@ -57,7 +45,7 @@ impl Coordinator {
         };
         let requests = nodes
             .iter()
-            .map(|(_, endpoint)| self.data_nodes().job_stats(endpoint, TIMEOUT));
+            .map(|(_, endpoint)| self.data_nodes.job_stats(endpoint, TIMEOUT));
         let responses = join_all(requests).await.into_iter().map(|it| it.ok());
         nodes.iter().map(|(id, _)| *id).zip(responses).collect()
     }
@@ -93,7 +81,10 @@ impl Coordinator {
             .any(|it| it.enable_disk)
         {
             true => Ok(()),
-            false => Err(CoordError::IndexNotSupported(DISKANN.to_owned())),
+            false => Err(ApiError::Failed(
+                Code::IndexNotSupported,
+                format!("index type not supported[indexType={DISKANN}]"),
+            )),
         }
     }
 }

@@ -15,6 +15,7 @@ mod take;
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorate_leadership::Consistency::Linearizable;
 use quorate_meta::RejectReason;
 use quorate_meta::command::Command;
 use quorate_meta::pb::{self, MilvusMove};
@@ -24,7 +25,7 @@ use quorate_rpc::proto::quorate::admin::{
 use tokio::time::Instant;
 
 use crate::coordinator::Coordinator;
-use crate::error::{CoordError, Result};
+use crate::error::{ApiError, Result};
 use crate::leader::Scope;
 use crate::milvus::{MilvusKeys, settle_changes, store_root};
 use catalog::Catalog;
@@ -53,7 +54,7 @@ struct Mover<'a> {
 }
 
 fn refused<T>(why: impl Into<String>) -> Result<T> {
-    Err(CoordError::Rejected(RejectReason::IllegalState, why.into()))
+    Err(ApiError::Rejected(RejectReason::IllegalState, why.into()))
 }
 
 impl Coordinator {
@@ -78,7 +79,7 @@ impl Coordinator {
         if is_served {
             return Ok(());
         }
-        Err(CoordError::NotReady(
+        Err(ApiError::NotReady(
             "Milvus's metadata is being migrated, or was rolled back to Milvus's own DataCoord"
                 .into(),
         ))
@@ -120,7 +121,7 @@ impl Coordinator {
             return refused("quorate.milvus.rootPath has changed: restart the migration");
         }
         match request.dry_run {
-            true => self.barrier().await?,
+            true => self.node.barrier(Linearizable).await?,
             // Nothing of an earlier call may come after what is read now.
             false => settle_changes(&scope).await?,
         }

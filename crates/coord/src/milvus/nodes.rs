@@ -83,7 +83,7 @@ impl MilvusNodes {
             change(&scope, Change::DeleteRange(left)).await?;
         }
         info.assignment_epoch = 0;
-        info.start_ts = i64::try_from(coordinator.node().clocks_ms() / 1000).unwrap_or(i64::MAX);
+        info.start_ts = i64::try_from(coordinator.node.clocks_ms() / 1000).unwrap_or(i64::MAX);
         let put = PutRequest {
             key: key.into(),
             value: info.encode_to_vec().into(),
@@ -177,7 +177,7 @@ async fn read_watch(
         key: key.to_owned().into(),
         ..Default::default()
     };
-    let found = coordinator.etcd().range(request).await;
+    let found = coordinator.etcd.range(request).await;
     let found = found.map_err(|error| error.to_string())?.kvs;
     let Some(kv) = found.into_iter().next() else {
         return Ok(None);

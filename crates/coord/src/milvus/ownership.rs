@@ -7,7 +7,7 @@ use quorate_meta::text::truncate;
 use quorate_rpc::Call;
 
 use super::Mode;
-use crate::error::{CoordError, Result};
+use crate::error::{ApiError, Result};
 
 /// A request that is restricted on Milvus's collections.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,7 +41,7 @@ impl Operation {
     /// Checks this operation on one of Milvus's collections.
     fn on_milvus(self, collection: &str) -> Result<()> {
         match self.call().milvus_rejection(&truncate(collection)) {
-            Some(error) => Err(CoordError::Rejected(RejectReason::IllegalState, error)),
+            Some(error) => Err(ApiError::Rejected(RejectReason::IllegalState, error)),
             None => Ok(()),
         }
     }

@@ -1,5 +1,6 @@
 //! The Milvus collection properties that concern the DataCoord. The others are quotas, which RootCoord enforces.
 
+use quorate_leadership::Consistency::Linearizable;
 use quorate_meta::command::Command;
 use quorate_meta::plan::expiry::{TTL, ttl_ms};
 use quorate_meta::text::truncate;
@@ -9,7 +10,7 @@ use quorate_rpc::proto::milvus::data::AlterCollectionRequest;
 use quorate_rpc::status;
 
 use crate::coordinator::Coordinator;
-use crate::error::{CoordError, Result};
+use crate::error::{ApiError, Result};
 use crate::leader::Scope;
 use crate::service::collections::own;
 
@@ -29,7 +30,7 @@ impl Coordinator {
         request: AlterCollectionRequest,
     ) -> Result<common::Status> {
         let scope = self.scope()?;
-        self.barrier().await?;
+        self.node.barrier(Linearizable).await?;
         let id = CollectionId(request.collection_id);
         self.take_over_ttl(&scope, id, &request.properties).await?;
         Ok(status::ok())
@@ -82,7 +83,7 @@ fn seconds_to_live(properties: &[KeyValuePair], default: Option<u64>) -> Result<
         return Ok(default);
     };
     let Ok(seconds) = told.value.trim().parse::<i64>() else {
-        return Err(CoordError::Invalid(format!(
+        return Err(ApiError::Invalid(format!(
             "{TTL}: {:?} is not a whole number",
             truncate(&told.value)
         )));

@@ -19,7 +19,7 @@ use quorate_rpc::proto::milvus::data::WatchChannelsRequest;
 use quorate_rpc::proto::milvus::milvus::ShowPartitionsResponse;
 
 use crate::coordinator::Coordinator;
-use crate::error::{CoordError, Result};
+use crate::error::{ApiError, Result};
 use crate::leader::Scope;
 use crate::milvus::{MilvusKeys, Mode, session_address};
 
@@ -69,14 +69,14 @@ impl Coordinator {
             }
             Err(problem) => {
                 scope.root_clock.miss(&problem);
-                Err(CoordError::NotReady(problem))
+                Err(ApiError::NotReady(problem))
             }
         }
     }
 
     async fn ask_timestamp(&self) -> std::result::Result<Ts, String> {
         let address = self.root_coord_address().await?;
-        let asked = self.root_coord().alloc_timestamp(&address, TIMEOUT).await;
+        let asked = self.root_coord.alloc_timestamp(&address, TIMEOUT).await;
         asked.map_err(|error| error.to_string())
     }
 
@@ -92,7 +92,7 @@ impl Coordinator {
             key: keys.session("rootcoord").into(),
             ..Default::default()
         };
-        let found = self.etcd().range(request).await;
+        let found = self.etcd.range(request).await;
         let found = found.map_err(|error| error.to_string())?.kvs;
         let address = found.first().and_then(|kv| session_address(&kv.value));
         address.ok_or_else(|| "Milvus has no running RootCoord".to_owned())
@@ -123,7 +123,7 @@ impl Coordinator {
         if !settings.mode.is_milvus() {
             let row = state.collection(collection);
             return match row.is_some_and(|row| belongs_to_served_milvus(row)) {
-                true => Err(CoordError::NotReady(format!(
+                true => Err(ApiError::NotReady(format!(
                     "collection {collection} belongs to Milvus, but quorate.milvus.rootPath is not set on this replica"
                 ))),
                 false => Ok(scope.floor),
@@ -163,7 +163,7 @@ impl Coordinator {
             let Err(error) = self.learn_collection(scope, id).await else {
                 continue;
             };
-            let is_refused = matches!(error, CoordError::Rejected(..) | CoordError::Invalid(_));
+            let is_refused = matches!(error, ApiError::Rejected(..) | ApiError::Invalid(_));
             if gap == Gap::Collection && !is_refused {
                 return Err(error);
             }
@@ -183,7 +183,7 @@ impl Coordinator {
             return false;
         };
         let described = self
-            .root_coord()
+            .root_coord
             .describe_collection(&address, id, TIMEOUT)
             .await;
         matches!(described, Err(RootCoordError::NoCollection))
@@ -192,15 +192,15 @@ impl Coordinator {
     /// Takes over what RootCoord knows of a collection. It may know no such collection either.
     async fn learn_collection(&self, scope: &Scope, id: CollectionId) -> Result<()> {
         let address = self.root_coord_address().await;
-        let address = address.map_err(CoordError::NotReady)?;
-        let root_coord = self.root_coord();
+        let address = address.map_err(ApiError::NotReady)?;
+        let root_coord = &self.root_coord;
         let told = match root_coord.describe_collection(&address, id, TIMEOUT).await {
             Ok(told) => told,
             Err(RootCoordError::NoCollection) => return Ok(()),
-            Err(error) => return Err(CoordError::NotReady(error.to_string())),
+            Err(error) => return Err(ApiError::NotReady(error.to_string())),
         };
         let partitions = root_coord.show_partitions(&address, id, TIMEOUT).await;
-        let partitions = partitions.map_err(|error| CoordError::NotReady(error.to_string()))?;
+        let partitions = partitions.map_err(|error| ApiError::NotReady(error.to_string()))?;
         let announced = WatchChannelsRequest {
             collection_id: id.0,
             channel_names: told.virtual_channel_names,
@@ -218,8 +218,8 @@ impl Coordinator {
     }
 }
 
-fn untold() -> CoordError {
-    CoordError::NotReady("no timestamp has been received from Milvus's RootCoord yet".into())
+fn untold() -> ApiError {
+    ApiError::NotReady("no timestamp has been received from Milvus's RootCoord yet".into())
 }
 
 fn partition_rows(told: ShowPartitionsResponse) -> Vec<pb::PartitionRow> {

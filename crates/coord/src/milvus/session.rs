@@ -6,6 +6,7 @@ mod watches;
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorate_admin::alarm::Alarm;
 use quorate_meta::command::Command;
 use quorate_meta::pb::MilvusMove;
 use quorate_meta::plan::import::abandoned;
@@ -13,7 +14,6 @@ use quorate_meta::{State, feature, pb};
 use tokio::time::Instant;
 
 use super::release::OtherRelease;
-use crate::alarm::Alarm;
 use crate::coordinator::Coordinator;
 use crate::leader::Scope;
 use crate::milvus::{
@@ -89,7 +89,7 @@ pub(crate) async fn run(coordinator: Arc<Coordinator>, scope: Arc<Scope>) {
             };
             match looked {
                 Ok(problem) => {
-                    coordinator.alarms().set(Alarm::Milvus, problem);
+                    coordinator.alarms.set(Alarm::Milvus, problem);
                     failure.clear();
                 }
                 Err(error) => {
@@ -106,7 +106,7 @@ pub(crate) async fn run(coordinator: Arc<Coordinator>, scope: Arc<Scope>) {
             dropped = Some(Instant::now());
         }
         if !scope.next_round(&never, pause).await {
-            coordinator.alarms().set(Alarm::Milvus, None);
+            coordinator.alarms.set(Alarm::Milvus, None);
             return;
         }
     }
@@ -282,7 +282,7 @@ async fn leave(coordinator: &Coordinator, scope: &Scope) -> EtcdResult<Option<St
         ));
     }
     let lease = coordinator
-        .etcd()
+        .etcd
         .read(|rows| quorate_etcd::lease(rows, LEASE))?;
     if lease.is_some() {
         if has_collections(&coordinator.state()) {

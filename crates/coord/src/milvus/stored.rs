@@ -33,7 +33,7 @@ pub trait KeySource: Send + Sync {
 #[async_trait]
 impl KeySource for Coordinator {
     async fn range(&self, request: RangeRequest) -> EtcdResult<RangeResponse> {
-        self.etcd().range(request).await
+        self.etcd.range(request).await
     }
 }
 

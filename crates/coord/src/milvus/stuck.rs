@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorate_admin::alarm::Alarm;
 use quorate_meta::model::{EventKind, IndexBuild};
 use quorate_meta::pb::{EventCode, LogKind};
 use quorate_meta::{CollectionId, DataNodeId, SegmentId, State, Ts};
@@ -13,7 +14,6 @@ use quorate_objects::LogPath;
 use tokio::time::Instant;
 
 use super::{LEASE, MilvusKeys, PrefixCopy};
-use crate::alarm::Alarm;
 use crate::coordinator::Coordinator;
 use crate::leader::{NodeOrder, Scope};
 use crate::loops::jobs::JobKind;
@@ -51,7 +51,7 @@ struct Cleanup<'a>(&'a Coordinator);
 impl Drop for Cleanup<'_> {
     fn drop(&mut self) {
         for alarm in ALARMS {
-            self.0.alarms().set(alarm, None);
+            self.0.alarms.set(alarm, None);
         }
     }
 }
@@ -83,7 +83,7 @@ pub(crate) async fn run(coordinator: Arc<Coordinator>, scope: Arc<Scope>) {
             }
         };
         for (alarm, text) in ALARMS.into_iter().zip(found) {
-            coordinator.alarms().set(alarm, text);
+            coordinator.alarms.set(alarm, text);
         }
     }
 }

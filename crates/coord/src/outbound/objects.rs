@@ -18,6 +18,7 @@ use quorate_objects::owner::MARKER;
 use quorate_objects::path::is_half_written;
 use quorate_objects::{BinlogError, ObjectStoreConfig, OwnerMarker, StoreOwner};
 use quorate_rpc::with_causes;
+use quorate_runtime::millis;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
@@ -196,9 +197,7 @@ fn to_ms(meta: &object_store::ObjectMeta) -> u64 {
 
 /// 0 for what was written before the epoch.
 fn since_epoch(at: SystemTime) -> u64 {
-    at.duration_since(UNIX_EPOCH).map_or(0, |since| {
-        u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
-    })
+    at.duration_since(UNIX_EPOCH).map_or(0, millis)
 }
 
 fn failed(action: &'static str, path: &str, problem: impl ToString) -> ObjectsError {

@@ -4,15 +4,13 @@
 use std::time::Duration;
 
 use prost::Message;
+use quorate_leadership::ResponseBudget;
 use quorate_meta::{CollectionId, SegmentId, State};
-use quorate_rpc::MAX_ENCODE_BYTES;
 use tokio::sync::SemaphorePermit;
 
 use crate::coordinator::Coordinator;
-use crate::error::{CoordError, Result};
+use crate::error::{ApiError, Result};
 
-/// Largest part of an answer that can be asked for in parts.
-pub const PART_BYTES_MAX: usize = 64 << 20;
 /// Largest page of a listing in bytes. It also fits into an answer over HTTP.
 const PAGE_BYTES_MAX: usize = quorate_rpc::json::ANSWER_BYTES_MAX - 1024;
 /// Long answers that are made at a time. Each is in memory twice when it is encoded.
@@ -21,59 +19,6 @@ pub const LONG_ANSWERS_MAX: usize = 2;
 const TURN_TIMEOUT: Duration = Duration::from_secs(30);
 /// Rows handled at a time, which takes well below a millisecond.
 pub(super) const SLICE: usize = 500;
-
-/// The bytes left for the messages of an answer.
-pub(super) struct ResponseBudget {
-    bytes: usize,
-    left: usize,
-    /// What to do about an answer that is too long.
-    advice: &'static str,
-}
-
-impl ResponseBudget {
-    /// For an answer that can be asked for in parts.
-    pub(super) fn of_part(advice: &'static str) -> Self {
-        Self::new(PART_BYTES_MAX, advice)
-    }
-
-    /// For an answer that comes as a whole.
-    pub(super) fn of_whole(advice: &'static str) -> Self {
-        Self::new(MAX_ENCODE_BYTES, advice)
-    }
-
-    fn new(bytes: usize, advice: &'static str) -> Self {
-        Self {
-            bytes,
-            left: bytes,
-            advice,
-        }
-    }
-
-    /// Takes room for a message, and returns whether there was enough. The first one always fits, so that a caller
-    /// who continues after the last message makes progress.
-    pub(super) fn fits(&mut self, message: &impl Message) -> bool {
-        // Its tag and length take room, too.
-        let bytes = message.encoded_len() + 6;
-        let fits = bytes <= self.left || self.left == self.bytes;
-        self.left = self.left.saturating_sub(bytes);
-        fits
-    }
-
-    /// Takes room for a message.
-    ///
-    /// # Errors
-    /// There is none: the answer would get too long.
-    pub(super) fn take(&mut self, message: &impl Message) -> Result<()> {
-        if self.fits(message) {
-            return Ok(());
-        }
-        Err(CoordError::Invalid(format!(
-            "the response exceeds {} MiB; {}",
-            self.bytes >> 20,
-            self.advice
-        )))
-    }
-}
 
 /// What to do about a listing that is too long as a whole.
 pub(super) const IN_PAGES: &str = "set a limit to request it in pages";
@@ -152,9 +97,9 @@ impl Coordinator {
         if rows <= SLICE {
             return Ok(None);
         }
-        match tokio::time::timeout(TURN_TIMEOUT, self.long_answers().acquire()).await {
+        match tokio::time::timeout(TURN_TIMEOUT, self.long_answers.acquire()).await {
             Ok(Ok(turn)) => Ok(Some(turn)),
-            Ok(Err(_)) | Err(_) => Err(CoordError::Overloaded(format!(
+            Ok(Err(_)) | Err(_) => Err(ApiError::Overloaded(format!(
                 "the limit of {LONG_ANSWERS_MAX} concurrent large responses is reached"
             ))),
         }
@@ -248,16 +193,6 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_is_refused_where_it_gets_too_long() {
-        let mut room = ResponseBudget::new(1 << 20, "ask for less");
-        for _ in 0..10 {
-            assert_eq!(room.take(&message(100_000)), Ok(()));
-        }
-        let refused = room.take(&message(100_000));
-        assert!(refused.is_err_and(|error| error.to_string().contains("1 MiB; ask for less")));
-    }
-
-    #[test]
     fn a_listing_comes_as_a_whole_or_in_pages() {
         let page = |limit, sizes: &[usize]| {
             let mut listing = Listing::new(limit, "");
@@ -276,12 +211,5 @@ mod tests {
         // The page ends where it gets too long, and skips nothing.
         assert_eq!(page(3, &[large, large, 1]), (1, true));
         assert_eq!(page(3, &[2 * large, 1, 1]), (1, true));
-    }
-
-    #[test]
-    fn a_part_has_one_message_at_least() {
-        let mut room = ResponseBudget::new(1000, "");
-        assert!(room.fits(&message(2000)));
-        assert!(!room.fits(&message(1)));
     }
 }

@@ -14,7 +14,7 @@ use quorate_rpc::status;
 
 use super::at_most;
 use crate::coordinator::Coordinator;
-use crate::error::{CoordError, Result};
+use crate::error::{ApiError, Result};
 use crate::leader::Scope;
 use crate::metrics;
 use crate::milvus::import::IMPORT_TIMEOUT;
@@ -87,13 +87,13 @@ impl Coordinator {
         for item in items {
             let assigned = match assignments.len() < GRANTED_MAX {
                 true => self.assign_item(scope, item).await,
-                false => Err(CoordError::Invalid(format!(
+                false => Err(ApiError::Invalid(format!(
                     "earlier items in this request were already assigned {GRANTED_MAX} segments; split the request"
                 ))),
             };
             match assigned {
                 Ok(granted) => assignments.extend(granted),
-                Err(CoordError::Rejected(RejectReason::CollectionNotFound, _)) => {}
+                Err(ApiError::Rejected(RejectReason::CollectionNotFound, _)) => {}
                 // A data node that imports files looks at the status of the whole answer only.
                 Err(error) if error.is_transport() || self.is_bulk_insert(item) => {
                     return Err(error);
@@ -120,13 +120,13 @@ impl Coordinator {
             return Ok(Vec::new());
         }
         if item.channel_name.is_empty() {
-            return Err(CoordError::Invalid("an item has no channel name".into()));
+            return Err(ApiError::Invalid("an item has no channel name".into()));
         }
         let collection = CollectionId(item.collection_id);
         let partition = PartitionId(item.partition_id);
         let capacity = self.capacity(collection, &item.channel_name)?;
         if rows / capacity.rows > OPENED_MAX {
-            return Err(CoordError::Invalid(format!(
+            return Err(ApiError::Invalid(format!(
                 "{rows} rows at once would open over {OPENED_MAX} segments; split the request"
             )));
         }
@@ -151,7 +151,7 @@ impl Coordinator {
         let mut fresh = match u32::try_from(opened) {
             Ok(0) => 0,
             Ok(count) => scope.alloc_ids(count).await?,
-            Err(_) => return Err(CoordError::Invalid("too many rows at once".into())),
+            Err(_) => return Err(ApiError::Invalid("too many rows at once".into())),
         };
         let mut placed = Vec::with_capacity(placements.len());
         let mut opening = Vec::new();
@@ -212,19 +212,19 @@ impl Coordinator {
     fn capacity(&self, collection: CollectionId, channel: &str) -> Result<Capacity> {
         let state = self.state();
         let row = state.live_collection(collection).ok_or_else(|| {
-            CoordError::Rejected(
+            ApiError::Rejected(
                 RejectReason::CollectionNotFound,
                 format!("collection not found[collection={collection}]"),
             )
         })?;
         if state.channel(channel).is_some_and(|row| row.is_dropped()) {
-            return Err(CoordError::Rejected(
+            return Err(ApiError::Rejected(
                 RejectReason::ChannelNotFound,
                 format!("channel not found[channel={}]", truncate(channel)),
             ));
         }
         if row.row_size_bytes == 0 {
-            return Err(CoordError::Internal(format!(
+            return Err(ApiError::Internal(format!(
                 "cannot estimate a row size from the schema of collection {collection}"
             )));
         }
@@ -247,7 +247,7 @@ impl Coordinator {
     pub async fn alloc_id(&self, request: AllocIdRequest) -> Result<AllocIdResponse> {
         let count = request.count.max(1);
         if count > IDS_MAX {
-            return Err(CoordError::Invalid(format!(
+            return Err(ApiError::Invalid(format!(
                 "{count} IDs requested at once; the maximum is {IDS_MAX}"
             )));
         }
@@ -266,7 +266,7 @@ impl Coordinator {
     ) -> Result<AllocTimestampResponse> {
         let count = request.count.max(1);
         if count > TIMESTAMPS_MAX {
-            return Err(CoordError::Invalid(format!(
+            return Err(ApiError::Invalid(format!(
                 "{count} timestamps requested at once; the maximum is {TIMESTAMPS_MAX}"
             )));
         }

@@ -1,12 +1,13 @@
 //! Manual clustering: ManualCompaction with `majorCompaction` (`docs/rules.md` §7.44).
 
+use quorate_leadership::Consistency::Linearizable;
 use quorate_meta::RejectReason;
 use quorate_meta::plan::compact::{self, CompactionGroup, Unclustered};
 use quorate_rpc::proto::milvus::milvus::{ManualCompactionRequest, ManualCompactionResponse};
 
 use super::compaction::{collection_of, count, nothing_started, wanted_groups};
 use crate::coordinator::Coordinator;
-use crate::error::{CoordError, Result};
+use crate::error::{ApiError, Result};
 use crate::leader::Scope;
 use crate::loops::jobs::compaction::start_clustering;
 
@@ -19,11 +20,11 @@ impl Coordinator {
         request: &ManualCompactionRequest,
     ) -> Result<ManualCompactionResponse> {
         if !request.segment_ids.is_empty() {
-            return Err(CoordError::Invalid(
+            return Err(ApiError::Invalid(
                 "clustering applies to whole partitions; do not specify segments".into(),
             ));
         }
-        self.barrier().await?;
+        self.node.barrier(Linearizable).await?;
         let policy = &self.settings().policy;
         let now = scope.clock.stamp();
         let groups: Vec<CompactionGroup> = {
@@ -61,10 +62,10 @@ impl Coordinator {
 }
 
 /// The error of a request that clusters nothing.
-fn refused(why: Unclustered) -> CoordError {
+fn refused(why: Unclustered) -> ApiError {
     let text = format!("nothing was clustered: {why}");
     match why {
-        Unclustered::NoKey => CoordError::Invalid(text),
-        _ => CoordError::Rejected(RejectReason::IllegalState, text),
+        Unclustered::NoKey => ApiError::Invalid(text),
+        _ => ApiError::Rejected(RejectReason::IllegalState, text),
     }
 }

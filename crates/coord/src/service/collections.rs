@@ -5,6 +5,7 @@ pub(crate) mod own;
 use std::sync::Arc;
 
 use prost::Message;
+use quorate_leadership::Consistency::{self, Linearizable};
 use quorate_meta::command::{Command, CommandOutcome};
 use quorate_meta::decide::limits::CHANNELS_MAX;
 use quorate_meta::model::schema::ClusteringOrder;
@@ -25,11 +26,10 @@ use quorate_rpc::proto::quorate::collection::{
 
 use super::answer::{IN_PAGES, Listing};
 use crate::coordinator::Coordinator;
-use crate::error::{CoordError, Result};
+use crate::error::{ApiError, Result};
 use crate::milvus::Operation;
 use crate::wire;
 use crate::wire::schema_of;
-use quorate_leadership::own_state::is_caught_up;
 
 /// The word for a partition in messages. Partitions have a rule of their own for names.
 pub(super) const PARTITION: &str = "partition";
@@ -71,7 +71,7 @@ impl Coordinator {
         }
         let shards = usize::try_from(request.shards.max(1)).unwrap_or(usize::MAX);
         if shards > CHANNELS_MAX {
-            return Err(CoordError::Invalid(format!(
+            return Err(ApiError::Invalid(format!(
                 "{shards} shards; the maximum is {CHANNELS_MAX}"
             )));
         }
@@ -93,13 +93,13 @@ impl Coordinator {
             CommandOutcome::Done(reply) => (reply.id, true),
             CommandOutcome::Already(reply) => (reply.id, false),
             CommandOutcome::Rejected(reason, detail) => {
-                return Err(CoordError::Rejected(reason, detail));
+                return Err(ApiError::Rejected(reason, detail));
             }
         };
         let row = self.state().live_collection(CollectionId(id)).cloned();
         let row = row.ok_or_else(|| not_found(&request.name))?;
         Ok(CreateCollectionResponse {
-            collection: Some(self.told(&row).await?),
+            collection: Some(self.told(&row, Linearizable).await?),
             created,
         })
     }
@@ -114,7 +114,12 @@ impl Coordinator {
     ) -> Result<AlterCollectionResponse> {
         let scope = self.scope()?;
         let set = own::read(&request.properties)?;
-        let row = find(&*self.read().await?, &request.name, request.id).cloned();
+        let row = find(
+            &*self.node.read(Linearizable).await?,
+            &request.name,
+            request.id,
+        )
+        .cloned();
         let row = row.ok_or_else(|| not_found(&named(&request.name, request.id)))?;
         let settings = self.settings();
         // Milvus has no record of the other settings, which only tune the planners.
@@ -137,13 +142,13 @@ impl Coordinator {
             CommandOutcome::Done(_) => true,
             CommandOutcome::Already(_) => false,
             CommandOutcome::Rejected(reason, detail) => {
-                return Err(CoordError::Rejected(reason, detail));
+                return Err(ApiError::Rejected(reason, detail));
             }
         };
         let row = self.state().live_collection(CollectionId(row.id)).cloned();
         let row = row.ok_or_else(|| not_found(&named(&request.name, request.id)))?;
         Ok(AlterCollectionResponse {
-            collection: Some(self.told(&row).await?),
+            collection: Some(self.told(&row, Linearizable).await?),
             altered,
         })
     }
@@ -158,7 +163,7 @@ impl Coordinator {
     ) -> Result<DropCollectionResponse> {
         let scope = self.scope()?;
         let id = {
-            let state = self.read().await?;
+            let state = self.node.read(Linearizable).await?;
             let Some(row) = find(&state, &request.name, request.id) else {
                 return Ok(DropCollectionResponse { dropped: false });
             };
@@ -181,11 +186,17 @@ impl Coordinator {
     pub async fn describe_collection(
         &self,
         request: DescribeCollectionRequest,
+        consistency: Consistency,
     ) -> Result<DescribeCollectionResponse> {
-        let row = find(&*self.read().await?, &request.name, request.id).cloned();
+        let row = find(
+            &*self.node.read(consistency).await?,
+            &request.name,
+            request.id,
+        )
+        .cloned();
         let row = row.ok_or_else(|| not_found(&named(&request.name, request.id)))?;
         Ok(DescribeCollectionResponse {
-            collection: Some(self.told(&row).await?),
+            collection: Some(self.told(&row, consistency).await?),
         })
     }
 
@@ -196,10 +207,11 @@ impl Coordinator {
     pub async fn list_collections(
         &self,
         request: ListCollectionsRequest,
+        consistency: Consistency,
     ) -> Result<ListCollectionsResponse> {
         let mut listing = Listing::new(request.limit, IN_PAGES);
         let rows: Vec<Arc<CollectionRow>> = {
-            let state = self.read().await?;
+            let state = self.node.read(consistency).await?;
             let rows = state.collections().filter(|row| row.id > request.after_id);
             listing.choose(rows.cloned())
         };
@@ -208,7 +220,7 @@ impl Coordinator {
             if listing.is_full() {
                 break;
             }
-            let mut collection = self.told(row).await?;
+            let mut collection = self.told(row, consistency).await?;
             if request.without_schemas {
                 collection.schema = None;
             }
@@ -220,7 +232,11 @@ impl Coordinator {
     }
 
     /// A collection with the totals of its segments.
-    pub(super) async fn told(&self, row: &CollectionRow) -> Result<Collection> {
+    pub(super) async fn told(
+        &self,
+        row: &CollectionRow,
+        consistency: Consistency,
+    ) -> Result<Collection> {
         let (mut rows, mut segments, mut bytes) = (0_i64, 0, 0_u64);
         let all = self.segments_of(CollectionId(row.id));
         self.in_slices(&all, |state, slice| {
@@ -241,7 +257,9 @@ impl Coordinator {
         let now = match self.scope() {
             Ok(scope) => scope.clock.stamp(),
             // Only the leader knows the time, and must answer if that matters.
-            Err(not_leader) if is_caught_up() && ttl_ms(row).is_some() => return Err(not_leader),
+            Err(not_leader) if consistency == Consistency::CaughtUp && ttl_ms(row).is_some() => {
+                return Err(not_leader);
+            }
             Err(_) => Ts::ZERO,
         };
         let expired_before = {
@@ -283,7 +301,12 @@ impl Coordinator {
 
     /// Checks an operation on the collection with this id. An unknown one is left to the command.
     pub(super) async fn check_owner(&self, operation: Operation, collection: i64) -> Result<()> {
-        match self.read().await?.collection(CollectionId(collection)) {
+        match self
+            .node
+            .read(Linearizable)
+            .await?
+            .collection(CollectionId(collection))
+        {
             Some(row) => self.settings().mode.allows(operation, row),
             None => Ok(()),
         }
@@ -311,7 +334,7 @@ impl Coordinator {
             CommandOutcome::Done(reply) => (reply.id, true),
             CommandOutcome::Already(reply) => (reply.id, false),
             CommandOutcome::Rejected(reason, detail) => {
-                return Err(CoordError::Rejected(reason, detail));
+                return Err(ApiError::Rejected(reason, detail));
             }
         };
         Ok(CreatePartitionResponse {
@@ -341,7 +364,7 @@ impl Coordinator {
         match scope.propose_unfenced_outcome(command).await? {
             CommandOutcome::Done(_) => Ok(DropPartitionResponse { dropped: true }),
             CommandOutcome::Already(_) => Ok(DropPartitionResponse { dropped: false }),
-            CommandOutcome::Rejected(reason, detail) => Err(CoordError::Rejected(reason, detail)),
+            CommandOutcome::Rejected(reason, detail) => Err(ApiError::Rejected(reason, detail)),
         }
     }
 }
@@ -362,8 +385,8 @@ pub(super) fn named(name: &str, id: i64) -> String {
     }
 }
 
-pub(super) fn not_found(what: &str) -> CoordError {
-    CoordError::Rejected(
+pub(super) fn not_found(what: &str) -> ApiError {
+    ApiError::Rejected(
         RejectReason::CollectionNotFound,
         format!("collection not found[collection={}]", truncate(what)),
     )
@@ -385,7 +408,7 @@ pub(super) fn check_name(what: &str, name: &str) -> Result<()> {
         } else {
             "a letter or _ first"
         };
-        return Err(CoordError::Invalid(format!(
+        return Err(ApiError::Invalid(format!(
             "{what} name {:?}: 1 to {NAME_BYTES_MAX} letters, digits, _ - . and {first}",
             truncate(name)
         )));
@@ -408,9 +431,9 @@ fn check_field(field: &FieldSchema) -> std::result::Result<(), InvalidFact> {
 
 /// Checks a schema and gives ids to fields that have none.
 fn check_schema(schema: &mut CollectionSchema) -> Result<()> {
-    let bad = |problem: String| Err(CoordError::Invalid(format!("schema: {problem}")));
+    let bad = |problem: String| Err(ApiError::Invalid(format!("schema: {problem}")));
     validation::check_length("description", &schema.description, TEXT_BYTES_MAX)
-        .map_err(|problem| CoordError::Invalid(problem.to_string()))?;
+        .map_err(|problem| ApiError::Invalid(problem.to_string()))?;
     if schema.encoded_len() > SCHEMA_BYTES_MAX {
         return bad(format!(
             "{} bytes; the maximum is {SCHEMA_BYTES_MAX}",
@@ -436,7 +459,7 @@ fn check_schema(schema: &mut CollectionSchema) -> Result<()> {
     }
     for (at, field) in schema.fields.iter().enumerate() {
         let earlier = &schema.fields[..at];
-        check_field(field).map_err(|problem| CoordError::Invalid(format!("schema: {problem}")))?;
+        check_field(field).map_err(|problem| ApiError::Invalid(format!("schema: {problem}")))?;
         if field.name.is_empty() || earlier.iter().any(|other| other.name == field.name) {
             return bad(format!(
                 "field name {:?} is empty or already in use",
@@ -494,7 +517,7 @@ fn check_clustering_key(schema: &CollectionSchema) -> Result<()> {
         ),
         _ => return Ok(()),
     };
-    Err(CoordError::Invalid(format!("schema: {problem}")))
+    Err(ApiError::Invalid(format!("schema: {problem}")))
 }
 
 #[cfg(test)]

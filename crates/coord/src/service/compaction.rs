@@ -5,6 +5,7 @@ mod outlook;
 use std::collections::HashSet;
 use std::sync::Arc;
 
+use quorate_leadership::Consistency::{self, Linearizable};
 use quorate_meta::feature::SORTED_SEGMENTS;
 use quorate_meta::model;
 use quorate_meta::model::compaction::{kind_name, state_name};
@@ -27,7 +28,7 @@ use quorate_rpc::status;
 use super::answer::{IN_PAGES, Listing};
 use super::info::check_id_count;
 use crate::coordinator::Coordinator;
-use crate::error::{CoordError, Result};
+use crate::error::{ApiError, Result};
 use crate::loops::jobs::analyze::AnalysisJobs;
 use crate::loops::jobs::compaction::{CompactionJobs, aging, drop_expired, rewrite_or_drop, start};
 use crate::loops::jobs::{JobKind, TIMED_OUT};
@@ -54,14 +55,14 @@ impl Coordinator {
         let scope = self.scope()?;
         let policy = &self.settings().policy;
         if !policy.compaction.enabled {
-            return Err(CoordError::Rejected(
+            return Err(ApiError::Rejected(
                 RejectReason::IllegalState,
                 "compaction is disabled; set dataCoord.enableCompaction".into(),
             ));
         }
         // No data node would take such a task, and it would keep its segments.
         if (request.major_compaction || request.sort) && self.settings().mode.is_milvus() {
-            return Err(CoordError::Rejected(
+            return Err(ApiError::Rejected(
                 RejectReason::IllegalState,
                 "Milvus's data nodes do not support clustering or sorting (quorate.milvus.rootPath)"
                     .into(),
@@ -72,7 +73,7 @@ impl Coordinator {
         }
         check_id_count(request.segment_ids.len())?;
         let named: HashSet<i64> = request.segment_ids.iter().copied().collect();
-        self.barrier().await?;
+        self.node.barrier(Linearizable).await?;
         let groups: Vec<CompactionGroup> = {
             let state = self.state();
             let collection = collection_of(&state, &request)?;
@@ -81,7 +82,7 @@ impl Coordinator {
         };
         if request.sort && self.state().feature_level() < SORTED_SEGMENTS {
             let early = Unsorted::Early.to_string();
-            return Err(CoordError::Rejected(RejectReason::IllegalState, early));
+            return Err(ApiError::Rejected(RejectReason::IllegalState, early));
         }
         let now = scope.clock.stamp();
         let mut planned = Vec::new();
@@ -126,8 +127,9 @@ impl Coordinator {
     pub async fn get_compaction_state(
         &self,
         request: GetCompactionStateRequest,
+        consistency: Consistency,
     ) -> Result<GetCompactionStateResponse> {
-        let state = self.read().await?;
+        let state = self.node.read(consistency).await?;
         must_have_been(&state, request.compaction_id)?;
         let mut response = GetCompactionStateResponse {
             status: Some(status::ok()),
@@ -155,8 +157,9 @@ impl Coordinator {
     pub async fn get_compaction_state_with_plans(
         &self,
         request: GetCompactionPlansRequest,
+        consistency: Consistency,
     ) -> Result<GetCompactionPlansResponse> {
-        let state = self.read().await?;
+        let state = self.node.read(consistency).await?;
         must_have_been(&state, request.compaction_id)?;
         let mut running = false;
         let mut merge_infos = Vec::new();
@@ -190,11 +193,12 @@ impl Coordinator {
     pub async fn list_compactions(
         &self,
         request: ListCompactionsRequest,
+        consistency: Consistency,
     ) -> Result<ListCompactionsResponse> {
-        let notes = self.notes()?;
+        let notes = self.notes(consistency)?;
         let listing = Listing::new(request.limit, IN_PAGES);
         let rows: Vec<Arc<model::Compaction>> = {
-            let state = self.read().await?;
+            let state = self.node.read(consistency).await?;
             let is_wanted = |row: &&Arc<model::Compaction>| {
                 row.id() > request.after_id
                     && (request.include_ended || row.is_live())
@@ -204,7 +208,7 @@ impl Coordinator {
             listing.choose(state.compactions().filter(is_wanted).cloned())
         };
         let _turn = self.long_answer_permit(rows.len()).await?;
-        let times = self.node().wall_times(&self.state())?;
+        let times = self.node.wall_times(&self.state(), consistency)?;
         let listed = self.list_each(&rows, listing, |state, row| {
             let plan = row.plan.clone();
             let analysis = state.analysis(plan.plan_id);
@@ -272,7 +276,7 @@ pub(super) fn count(
             response.compaction_plan_count += 1;
             response.compaction_id = trigger_id;
         }
-        Err(CoordError::Rejected(_, detail)) => {
+        Err(ApiError::Rejected(_, detail)) => {
             tracing::info!(trigger_id, detail, "compaction not started");
         }
         Err(error) => return Err(error),
@@ -285,7 +289,7 @@ fn must_have_been(state: &State, trigger_id: i64) -> Result<()> {
     if trigger_id == NOTHING || (1..state.id_bound()).contains(&trigger_id) {
         return Ok(());
     }
-    Err(CoordError::Invalid(format!(
+    Err(ApiError::Invalid(format!(
         "compaction {trigger_id} does not exist"
     )))
 }
@@ -319,7 +323,7 @@ pub(super) fn collection_of(
         let name = &request.collection_name;
         return match state.find_collection(name) {
             Some(row) => Ok(Some(CollectionId(row.id))),
-            None => Err(CoordError::Rejected(
+            None => Err(ApiError::Rejected(
                 RejectReason::CollectionNotFound,
                 format!("collection not found[collection={}]", truncate(name)),
             )),

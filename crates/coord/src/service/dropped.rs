@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use prost::Message;
+use quorate_leadership::Consistency::{self, Linearizable};
 use quorate_leadership::WallTimes;
 use quorate_meta::command::{Command, CommandOutcome};
 use quorate_meta::model::{Level, Segment};
@@ -17,12 +18,12 @@ use quorate_rpc::proto::quorate::collection::{
     RestoreIndexResponse, RestorePartitionRequest, RestorePartitionResponse,
 };
 
-use super::answer::ResponseBudget;
 use super::collections::{PARTITION, check_name, find, named, not_found};
 use crate::coordinator::Coordinator;
-use crate::error::{CoordError, Result};
+use crate::error::{ApiError, Result, no_index};
 use crate::milvus::Operation;
 use crate::wire::schema_of;
+use quorate_leadership::ResponseBudget;
 
 /// A collection or a part of it.
 struct Part {
@@ -64,14 +65,18 @@ impl Coordinator {
     ///
     /// # Errors
     /// It is more than fits into an answer, or this replica does not lead.
-    pub async fn list_dropped(&self, request: ListDroppedRequest) -> Result<ListDroppedResponse> {
-        let mut parts = dropped_parts(&*self.read().await?, request.collection_id);
+    pub async fn list_dropped(
+        &self,
+        request: ListDroppedRequest,
+        consistency: Consistency,
+    ) -> Result<ListDroppedResponse> {
+        let mut parts = dropped_parts(&*self.node.read(consistency).await?, request.collection_id);
         parts.sort_by_key(|part| Reverse(part.dropped_at()));
         let _turn = self.long_answer_permit(parts.len()).await?;
         let mut room = ResponseBudget::of_whole("specify a collection");
         let mut dropped = Vec::with_capacity(parts.len());
         for part in &parts {
-            let measured = self.measured(part).await?;
+            let measured = self.measured(part, consistency).await?;
             room.take(&measured)?;
             dropped.push(measured);
         }
@@ -84,7 +89,7 @@ impl Coordinator {
     /// There is no such collection, partition or index, Milvus owns it, or this replica does not lead.
     pub async fn preview_drop(&self, request: PreviewDropRequest) -> Result<PreviewDropResponse> {
         let part = {
-            let state = self.read().await?;
+            let state = self.node.read(Linearizable).await?;
             let of = find(&state, &request.name, request.id).cloned();
             let of = of.ok_or_else(|| not_found(&named(&request.name, request.id)))?;
             let kind = match (&*request.partition, &*request.index) {
@@ -109,12 +114,12 @@ impl Coordinator {
             Part { of, kind }
         };
         Ok(PreviewDropResponse {
-            dropped: Some(self.measured(&part).await?),
+            dropped: Some(self.measured(&part, Linearizable).await?),
         })
     }
 
     /// Something that is dropped, or would be, with its rows and bytes.
-    async fn measured(&self, part: &Part) -> Result<Dropped> {
+    async fn measured(&self, part: &Part, consistency: Consistency) -> Result<Dropped> {
         let id = CollectionId(part.of.id);
         let gone = part.of.partitions.iter().filter(|row| row.dropped_at != 0);
         let gone: BTreeSet<i64> = gone.map(|row| row.id).collect();
@@ -136,7 +141,7 @@ impl Coordinator {
             Ok(())
         })
         .await?;
-        let times = self.node().wall_times(&self.state())?;
+        let times = self.node.wall_times(&self.state(), consistency)?;
         Ok(Dropped {
             kind: kind.to_owned(),
             id: own_id,
@@ -187,7 +192,11 @@ impl Coordinator {
         if !request.new_name.is_empty() {
             check_name("collection", &request.new_name)?;
         }
-        let row = dropped_collection(&*self.read().await?, &request.name, request.id);
+        let row = dropped_collection(
+            &*self.node.read(Linearizable).await?,
+            &request.name,
+            request.id,
+        );
         let row =
             row.ok_or_else(|| nothing_left(RejectReason::CollectionNotFound, "collection", &name))?;
         settings.mode.allows(Operation::RestoreCollection, &row)?;
@@ -208,7 +217,7 @@ impl Coordinator {
         let row = self.state().live_collection(CollectionId(row.id)).cloned();
         let row = row.ok_or_else(|| not_found(&named(&request.name, request.id)))?;
         Ok(RestoreCollectionResponse {
-            collection: Some(self.told(&row).await?),
+            collection: Some(self.told(&row, Linearizable).await?),
             restored,
         })
     }
@@ -227,7 +236,7 @@ impl Coordinator {
         }
         let collection = CollectionId(request.collection_id);
         let row = {
-            let state = self.read().await?;
+            let state = self.node.read(Linearizable).await?;
             let row = state.live_collection(collection);
             let row = row.ok_or_else(|| not_found(&collection.to_string()))?;
             self.settings()
@@ -270,7 +279,7 @@ impl Coordinator {
     ) -> Result<RestoreIndexResponse> {
         let scope = self.scope()?;
         let row = {
-            let state = self.read().await?;
+            let state = self.node.read(Linearizable).await?;
             match &*request.name {
                 "" => state.index(request.id).cloned(),
                 name => {
@@ -382,25 +391,21 @@ fn index_name(row: &IndexRow) -> &str {
     row.index.as_ref().map_or("", |index| index.name.as_str())
 }
 
-fn no_index(name: &str) -> CoordError {
-    CoordError::IndexNotFound(truncate(name).into_owned())
-}
-
-fn no_partition(name: &str) -> CoordError {
-    CoordError::Rejected(
+fn no_partition(name: &str) -> ApiError {
+    ApiError::Rejected(
         RejectReason::PartitionNotFound,
         format!("partition not found[partition={}]", truncate(name)),
     )
 }
 
 /// Nothing of this name was dropped, or so long ago that nobody remembers it.
-fn nothing_left(reason: RejectReason, what: &str, name: &str) -> CoordError {
+fn nothing_left(reason: RejectReason, what: &str, name: &str) -> ApiError {
     let name = truncate(name);
     let detail = format!(
         "there is no dropped {what} {name}; dropped data is kept for a limited time (dataCoord.gc.dropTolerance), and \
          `quorate collections list --dropped` shows what can be restored"
     );
-    CoordError::Rejected(reason, detail)
+    ApiError::Rejected(reason, detail)
 }
 
 /// Whether a command has changed something, or had been carried out before.
@@ -408,6 +413,6 @@ fn is_new(outcome: CommandOutcome) -> Result<bool> {
     match outcome {
         CommandOutcome::Done(_) => Ok(true),
         CommandOutcome::Already(_) => Ok(false),
-        CommandOutcome::Rejected(reason, detail) => Err(CoordError::Rejected(reason, detail)),
+        CommandOutcome::Rejected(reason, detail) => Err(ApiError::Rejected(reason, detail)),
     }
 }

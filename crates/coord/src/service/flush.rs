@@ -3,6 +3,7 @@
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
+use quorate_leadership::Consistency::{self, Linearizable};
 use quorate_meta::command::Command;
 use quorate_meta::model::{Level, Segment, SegmentState};
 use quorate_meta::pb::{self, Seal, SealReason};
@@ -16,7 +17,7 @@ use quorate_rpc::status;
 use super::info::check_id_count;
 use super::segment_ids;
 use crate::coordinator::Coordinator;
-use crate::error::{CoordError, Result, no_segment};
+use crate::error::{ApiError, Result, no_segment};
 use crate::leader::Scope;
 use crate::leader::grants::SealGuard;
 use crate::loops::seal_of;
@@ -47,7 +48,7 @@ impl Coordinator {
             let whole = BTreeSet::from([(request.collection_id, 0)]);
             self.ask_root_coord(&scope, whole).await?;
         }
-        self.barrier().await?;
+        self.node.barrier(Linearizable).await?;
 
         // Checkpoints are read first, so that they are older than the flush, never newer.
         let (channels, checkpoints) = {
@@ -180,9 +181,10 @@ impl Coordinator {
     pub async fn get_flush_state(
         &self,
         request: GetFlushStateRequest,
+        consistency: Consistency,
     ) -> Result<GetFlushStateResponse> {
         check_id_count(request.segment_i_ds.len())?;
-        self.barrier().await?;
+        self.node.barrier(consistency).await?;
         let channels_done = request.flush_ts == 0 || {
             let state = self.state();
             let rows = state.channels_of(CollectionId(request.collection_id));
@@ -215,8 +217,9 @@ impl Coordinator {
     pub async fn get_flush_all_state(
         &self,
         request: GetFlushAllStateRequest,
+        consistency: Consistency,
     ) -> Result<GetFlushAllStateResponse> {
-        let state = self.read().await?;
+        let state = self.node.read(consistency).await?;
         let mut channels = state
             .channels()
             .filter(|row| !row.is_dropped() && state.live_collection(row.collection).is_some());
@@ -261,7 +264,7 @@ async fn seal_all(
     let scope = scope.clone();
     let seal = async move {
         let proposed = propose_seals(&scope, seals, flushed).await;
-        if matches!(proposed, Ok(()) | Err(CoordError::Unknown(_))) {
+        if matches!(proposed, Ok(()) | Err(ApiError::Unknown(_))) {
             sealing.into_iter().for_each(SealGuard::done);
         }
         proposed?;
@@ -271,7 +274,7 @@ async fn seal_all(
     };
     match tokio::spawn(quorate_runtime::tasks::run_once("flush", seal)).await {
         Ok(Some(sealed)) => sealed,
-        _ => Err(CoordError::Internal(
+        _ => Err(ApiError::Internal(
             "the flush was interrupted; see the replica's log".into(),
         )),
     }

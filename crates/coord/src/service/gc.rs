@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use quorate_leadership::Consistency::{self, Linearizable};
 use quorate_meta::command::Command;
 use quorate_meta::model::Segment;
 use quorate_meta::plan::gc::{may_condemn, may_delete};
@@ -18,9 +19,10 @@ use quorate_rpc::proto::quorate::admin::{
 use quorate_rpc::status::{self, Code};
 
 use crate::coordinator::Coordinator;
-use crate::error::{CoordError, Result};
+use crate::error::{ApiError, Result};
 use crate::leader::Scope;
-use crate::loops::gc::{self, GcTotals, OrphanScan, StoreOwnership};
+use crate::leader::StoreOwnership;
+use crate::loops::gc::{self, GcTotals, OrphanScan};
 use quorate_meta::model::restore::is_reserved_ticket;
 
 /// Most segments that a plan names.
@@ -53,7 +55,7 @@ impl Coordinator {
                 tokio::time::timeout(ROUND_MAX, gc::look_for_orphans(self, &scope))
                     .await
                     .map_err(|_| {
-                        CoordError::Unknown(format!(
+                        ApiError::Unknown(format!(
                             "listing the object store did not finish within {ROUND_MAX:?}"
                         ))
                     })??;
@@ -112,7 +114,7 @@ impl Coordinator {
         match tokio::time::timeout(ROUND_MAX, round).await {
             Ok(result) => result?,
             Err(_) => {
-                return Err(CoordError::Unknown(format!(
+                return Err(ApiError::Unknown(format!(
                     "the round did not finish within {ROUND_MAX:?}; progress so far: {done:?}"
                 )));
             }
@@ -139,7 +141,7 @@ impl Coordinator {
     pub async fn pause_gc(&self, request: PauseGcRequest) -> Result<PauseGcResponse> {
         let scope = self.scope()?;
         if !(1..=PAUSE_MAX_S).contains(&request.seconds) {
-            return Err(CoordError::Invalid(format!(
+            return Err(ApiError::Invalid(format!(
                 "a pause must last 1 to {PAUSE_MAX_S} seconds, not {}",
                 request.seconds
             )));
@@ -149,7 +151,7 @@ impl Coordinator {
             given if is_reserved_ticket(given) => {
                 let problem =
                     format!("the ticket {given:?} is reserved for restores; choose another");
-                return Err(CoordError::Invalid(problem));
+                return Err(ApiError::Invalid(problem));
             }
             given => given.to_owned(),
         };
@@ -187,8 +189,13 @@ impl Coordinator {
     pub async fn resume_gc(&self, request: ResumeGcRequest) -> Result<ResumeGcResponse> {
         let scope = self.scope()?;
         let ends = |ticket: &str| request.ticket.is_empty() || request.ticket == ticket;
-        let ends_restore =
-            request.collection_id == 0 && { self.read().await?.restore_ticket().is_some_and(ends) };
+        let ends_restore = request.collection_id == 0 && {
+            self.node
+                .read(Linearizable)
+                .await?
+                .restore_ticket()
+                .is_some_and(ends)
+        };
         if ends_restore {
             gc::may_end_restore(self, &scope).await?;
         }
@@ -205,8 +212,12 @@ impl Coordinator {
     ///
     /// # Errors
     /// This replica does not lead.
-    pub async fn gc_confirm(&self, request: GcConfirmRequest) -> Result<GcConfirmResponse> {
-        let state = self.read().await?;
+    pub async fn gc_confirm(
+        &self,
+        request: GcConfirmRequest,
+        consistency: Consistency,
+    ) -> Result<GcConfirmResponse> {
+        let state = self.node.read(consistency).await?;
         let gc_finished = is_gone(
             &state,
             CollectionId(request.collection_id),
@@ -234,7 +245,7 @@ impl Coordinator {
                     ));
                 };
                 let seconds = duration.value.parse().map_err(|_| {
-                    CoordError::Invalid(format!(
+                    ApiError::Invalid(format!(
                         "pause duration not valid, {:?} is not a number of seconds",
                         truncate(&duration.value)
                     ))

@@ -16,6 +16,7 @@ use quorate_rpc::proto::quorate::handoff::{
     Begin, Change, Listed, Listing, Pulse, Segment, WatchRequest, WatchResponse,
 };
 use quorate_rpc::status::not_applied;
+use quorate_runtime::millis;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, MissedTickBehavior, interval_at, timeout};
 use tokio_stream::wrappers::ReceiverStream;
@@ -23,7 +24,7 @@ use tonic::Status;
 
 use super::answer::SLICE;
 use crate::coordinator::Coordinator;
-use crate::error::{CoordError, Result};
+use crate::error::{ApiError, Result};
 
 /// Most readers that may follow one replica.
 pub const WATCHES_MAX: usize = 1000;
@@ -58,8 +59,8 @@ impl Coordinator {
             Ok(position) => (Some(position), ""),
             Err(reason) => (None, reason),
         };
-        let Ok(permit) = self.watches().clone().try_acquire_owned() else {
-            return Err(CoordError::Overloaded(format!(
+        let Ok(permit) = self.watches.clone().try_acquire_owned() else {
+            return Err(ApiError::Overloaded(format!(
                 "this replica already serves {WATCHES_MAX} readers; use another replica"
             )));
         };
@@ -91,7 +92,7 @@ impl Coordinator {
         let parsed = parts.and_then(|(cluster, position)| Some((cluster, position.parse().ok()?)));
         let Some((cluster, position)) = parsed else {
             let problem = "the token was not issued by this service; omit it to start over";
-            return Err(CoordError::Invalid(problem.into()));
+            return Err(ApiError::Invalid(problem.into()));
         };
         if cluster != self.consensus().cluster_id() {
             return Ok(Err("the token belongs to another cluster"));
@@ -117,7 +118,7 @@ impl<L: Fn() -> Duration + Send + Sync> Follower<L> {
     /// Serves the reader until the end. If `list` has a reason for it, a listing comes first.
     async fn follow(mut self, list: Option<&str>) -> Step<std::convert::Infallible> {
         let mut changes = self.coordinator.handoffs().changes();
-        let stopping = self.coordinator.node().stopping().clone();
+        let stopping = self.coordinator.node.stopping().clone();
         let mut pulse = interval_at(Instant::now() + PULSE, PULSE);
         pulse.set_missed_tick_behavior(MissedTickBehavior::Delay);
         if let Some(reason) = list {
@@ -141,7 +142,7 @@ impl<L: Fn() -> Duration + Send + Sync> Follower<L> {
     /// The next changes, and the position up to which this replica has applied the log.
     fn look(&self) -> (Option<Vec<Arc<HandoffEvent>>>, HandoffPosition) {
         let _locked = self.coordinator.state();
-        let applied = self.coordinator.applied_index();
+        let applied = self.coordinator.node.applied_index();
         let told = self
             .coordinator
             .handoffs()
@@ -180,7 +181,7 @@ impl<L: Fn() -> Duration + Send + Sync> Follower<L> {
         self.is_listing = true;
         self.cursor = {
             let _locked = self.coordinator.state();
-            let applied = self.coordinator.applied_index();
+            let applied = self.coordinator.node.applied_index();
             self.coordinator.handoffs().current_position(applied)
         };
         let reason = reason.to_owned();
@@ -219,7 +220,7 @@ impl<L: Fn() -> Duration + Send + Sync> Follower<L> {
     }
 
     async fn pulse(&mut self) -> Step<()> {
-        let applied = self.coordinator.applied_index();
+        let applied = self.coordinator.node.applied_index();
         if self.cursor > HandoffPosition::behind(applied) {
             let problem = format!(
                 "this replica has applied the log up to entry {applied}, but the token is at entry {}; resume on \
@@ -228,7 +229,7 @@ impl<L: Fn() -> Duration + Send + Sync> Follower<L> {
             );
             return self.end(&problem).await.map(|never| match never {});
         }
-        let leaderless_ms = u64::try_from((self.leaderless)().as_millis()).unwrap_or(u64::MAX);
+        let leaderless_ms = millis((self.leaderless)());
         self.send(Event::Pulse(Pulse { leaderless_ms })).await
     }
 
@@ -251,7 +252,7 @@ impl<L: Fn() -> Duration + Send + Sync> Follower<L> {
 
     async fn deliver(&self, message: std::result::Result<WatchResponse, Status>) -> Step<()> {
         let stalled = async {
-            let stopping = self.coordinator.node().stopping().cancelled();
+            let stopping = self.coordinator.node.stopping().cancelled();
             if timeout(STALL_TIMEOUT, stopping).await.is_ok() {
                 tokio::time::sleep(LAST_WORD).await;
             }

@@ -3,9 +3,9 @@
 
 mod progress;
 
+use quorate_leadership::Consistency::{self, Linearizable};
 use quorate_meta::command::Command;
 use quorate_meta::pb::{self, BuildState, IndexRow};
-use quorate_meta::text::truncate;
 use quorate_meta::{CollectionId, RejectReason, SegmentId, State, feature};
 use quorate_objects::FieldType;
 use quorate_objects::IndexParams;
@@ -19,16 +19,16 @@ use quorate_rpc::proto::milvus::index::{
 };
 use quorate_rpc::status::{self, Code};
 
-use super::answer::ResponseBudget;
 use super::info::check_id_count;
 use super::limits::NAME_BYTES_MAX;
 use super::segment_ids;
 use crate::coordinator::Coordinator;
-use crate::error::{CoordError, Result, no_segment};
+use crate::error::{ApiError, Result, no_index, no_segment};
 use crate::leader_notes::LeaderNotes;
 use crate::metrics;
 use crate::wire::schema_of;
 use progress::{IndexProgress, Over, fail_reason};
+use quorate_leadership::ResponseBudget;
 
 impl Coordinator {
     /// Creates an index on a field; without a name it gets the field's. Repeating the request succeeds.
@@ -45,7 +45,7 @@ impl Coordinator {
             Err(_) => "fail",
         });
         match created {
-            Err(CoordError::Rejected(RejectReason::Exists, detail)) => Ok(status::fail(
+            Err(ApiError::Rejected(RejectReason::Exists, detail)) => Ok(status::fail(
                 Code::UnexpectedError,
                 format!("CreateIndex failed: {detail}"),
             )),
@@ -56,14 +56,14 @@ impl Coordinator {
 
     async fn new_index(&self, mut request: CreateIndexRequest) -> Result<()> {
         let scope = self.scope()?;
-        self.barrier().await?;
+        self.node.barrier(Linearizable).await?;
         let field_name = self.check_index(&mut request)?;
         let name = match request.index_name.as_str() {
             "" => field_name,
             name => name.to_owned(),
         };
         if name.len() > NAME_BYTES_MAX {
-            return Err(CoordError::Invalid(format!(
+            return Err(ApiError::Invalid(format!(
                 "the index name has {} bytes; the maximum is {NAME_BYTES_MAX}",
                 name.len()
             )));
@@ -104,7 +104,7 @@ impl Coordinator {
         let state = self.state();
         let collection = CollectionId(request.collection_id);
         let row = state.live_collection(collection).ok_or_else(|| {
-            CoordError::Rejected(
+            ApiError::Rejected(
                 RejectReason::CollectionNotFound,
                 format!("collection not found[collection={collection}]"),
             )
@@ -115,7 +115,7 @@ impl Coordinator {
             .iter()
             .find(|field| field.field_id == request.field_id)
             .ok_or_else(|| {
-                CoordError::Invalid(format!(
+                ApiError::Invalid(format!(
                     "collection {} has no field {}",
                     row.name, request.field_id
                 ))
@@ -124,17 +124,17 @@ impl Coordinator {
         if self.settings().mode.is_milvus() {
             return Ok(field.name.clone());
         }
-        let kind = FieldType::from_schema(field)
-            .map_err(|error| CoordError::Invalid(error.to_string()))?;
+        let kind =
+            FieldType::from_schema(field).map_err(|error| ApiError::Invalid(error.to_string()))?;
         let params = IndexParams::for_field(
             kind,
             as_text(&request.type_params),
             as_text(&request.index_params),
         )
-        .map_err(|error| CoordError::Invalid(format!("field {}: {error}", field.name)))?;
+        .map_err(|error| ApiError::Invalid(format!("field {}: {error}", field.name)))?;
         let is_new = !matches!(kind, FieldType::FloatVector { .. });
         if is_new && state.feature_level() < feature::EVERY_INDEX {
-            return Err(CoordError::NotReady(format!(
+            return Err(ApiError::NotReady(format!(
                 "some replicas still run an earlier release, which does not support an index on a field of type {}",
                 kind.name()
             )));
@@ -154,8 +154,8 @@ impl Coordinator {
     }
 
     /// Why an index conflicts with another one, in the words of Milvus's DataCoord and no others: clients compare them.
-    fn name_conflict(&self, error: CoordError, collection: i64, name: &str) -> CoordError {
-        let CoordError::Rejected(RejectReason::Exists, detail) = error else {
+    fn name_conflict(&self, error: ApiError, collection: i64, name: &str) -> ApiError {
+        let ApiError::Rejected(RejectReason::Exists, detail) = error else {
             return error;
         };
         tracing::info!(collection, detail, "index not created");
@@ -166,7 +166,7 @@ impl Coordinator {
         } else {
             "creating multiple indexes on same field is not supported"
         };
-        CoordError::Rejected(RejectReason::Exists, words.to_owned())
+        ApiError::Rejected(RejectReason::Exists, words.to_owned())
     }
 
     /// Indexes of a collection with their progress as readers see it: parents count until the
@@ -177,10 +177,15 @@ impl Coordinator {
     pub async fn describe_index(
         &self,
         request: DescribeIndexRequest,
+        consistency: Consistency,
     ) -> Result<DescribeIndexResponse> {
-        let notes = self.notes()?;
+        let notes = self.notes(consistency)?;
         let collection = request.collection_id;
-        let rows = found(&*self.read().await?, collection, &request.index_name)?;
+        let rows = found(
+            &*self.node.read(consistency).await?,
+            collection,
+            &request.index_name,
+        )?;
         let progress = self
             .progress(&notes, collection, &rows, Over::Readers)
             .await?;
@@ -197,10 +202,15 @@ impl Coordinator {
     pub async fn get_index_statistics(
         &self,
         request: GetIndexStatisticsRequest,
+        consistency: Consistency,
     ) -> Result<GetIndexStatisticsResponse> {
-        let notes = self.notes()?;
+        let notes = self.notes(consistency)?;
         let collection = request.collection_id;
-        let rows = found(&*self.read().await?, collection, &request.index_name)?;
+        let rows = found(
+            &*self.node.read(consistency).await?,
+            collection,
+            &request.index_name,
+        )?;
         let progress = self
             .progress(&notes, collection, &rows, Over::Flushed)
             .await?;
@@ -217,10 +227,15 @@ impl Coordinator {
     pub async fn get_index_state(
         &self,
         request: GetIndexStateRequest,
+        consistency: Consistency,
     ) -> Result<GetIndexStateResponse> {
-        let notes = self.notes()?;
+        let notes = self.notes(consistency)?;
         let collection = request.collection_id;
-        let row = only(&*self.read().await?, collection, &request.index_name)?;
+        let row = only(
+            &*self.node.read(consistency).await?,
+            collection,
+            &request.index_name,
+        )?;
         let progress = self
             .progress(&notes, collection, &[row], Over::Flushed)
             .await?;
@@ -239,12 +254,13 @@ impl Coordinator {
     pub async fn get_segment_index_state(
         &self,
         request: GetSegmentIndexStateRequest,
+        consistency: Consistency,
     ) -> Result<GetSegmentIndexStateResponse> {
         let ids = segment_ids(&request.segment_i_ds);
         check_id_count(ids.len())?;
-        let notes = self.notes()?;
+        let notes = self.notes(consistency)?;
         let index = {
-            let state = self.read().await?;
+            let state = self.node.read(consistency).await?;
             let row = only(&state, request.collection_id, &request.index_name)?;
             row.index.unwrap_or_default()
         };
@@ -283,13 +299,14 @@ impl Coordinator {
     pub async fn get_index_infos(
         &self,
         request: GetIndexInfoRequest,
+        consistency: Consistency,
     ) -> Result<GetIndexInfoResponse> {
         let mut ids = segment_ids(&request.segment_i_ds);
         check_id_count(ids.len())?;
         ids.sort_unstable();
         ids.dedup();
         let rows: Vec<IndexRow> = {
-            let state = self.read().await?;
+            let state = self.node.read(consistency).await?;
             let rows = named(&state, request.collection_id, &request.index_name);
             rows.cloned().collect()
         };
@@ -326,9 +343,14 @@ impl Coordinator {
     pub async fn get_index_build_progress(
         &self,
         request: GetIndexBuildProgressRequest,
+        consistency: Consistency,
     ) -> Result<GetIndexBuildProgressResponse> {
         let collection = request.collection_id;
-        let row = only(&*self.read().await?, collection, &request.index_name)?;
+        let row = only(
+            &*self.node.read(consistency).await?,
+            collection,
+            &request.index_name,
+        )?;
         // The answer has no reasons.
         let notes = LeaderNotes::Missing;
         let progress = self
@@ -384,7 +406,7 @@ fn named<'a>(
 fn found(state: &State, collection: i64, name: &str) -> Result<Vec<IndexRow>> {
     let rows: Vec<_> = named(state, collection, name).cloned().collect();
     if rows.is_empty() {
-        return Err(CoordError::IndexNotFound(truncate(name).into_owned()));
+        return Err(no_index(name));
     }
     Ok(rows)
 }
@@ -393,7 +415,7 @@ fn only(state: &State, collection: i64, name: &str) -> Result<IndexRow> {
     let mut rows = found(state, collection, name)?;
     match (rows.pop(), rows.len()) {
         (Some(row), 0) => Ok(row),
-        (_, others) => Err(CoordError::Invalid(format!(
+        (_, others) => Err(ApiError::Invalid(format!(
             "collection {collection} has {} indexes; specify one",
             others + 1
         ))),

@@ -4,6 +4,7 @@ mod log_paths;
 
 use std::collections::{BTreeSet, HashMap};
 
+use quorate_leadership::Consistency;
 use quorate_meta::decide::limits::PARTITIONS_MAX;
 use quorate_meta::model::Segment;
 use quorate_meta::plan::recovery::{self, ChannelView};
@@ -17,12 +18,11 @@ use quorate_rpc::proto::milvus::data::{
 use quorate_rpc::proto::milvus::msg::MsgPosition;
 use quorate_rpc::status;
 
-use super::answer::ResponseBudget;
 use super::{at_most, collections, segment_ids};
 use crate::coordinator::Coordinator;
-use crate::error::{CoordError, Result, no_segment};
+use crate::error::{ApiError, Result, no_segment};
 use crate::wire;
-use quorate_leadership::own_state::staleness;
+use quorate_leadership::ResponseBudget;
 
 /// Most segments in one request.
 pub const SEGMENTS_MAX: usize = 100_000;
@@ -57,10 +57,11 @@ impl Coordinator {
     pub async fn get_segment_info(
         &self,
         request: GetSegmentInfoRequest,
+        consistency: Consistency,
     ) -> Result<GetSegmentInfoResponse> {
         let ids = segment_ids(&request.segment_i_ds);
         check_id_count(ids.len())?;
-        self.barrier().await?;
+        self.node.barrier(consistency).await?;
         let _turn = self.long_answer_permit(ids.len()).await?;
         let mut response = GetSegmentInfoResponse {
             status: Some(status::ok()),
@@ -149,21 +150,22 @@ impl Coordinator {
             .with_view(|view| wire::read_files(view, id))
             .and_then(|read| read)
             .map_err(|error| {
-                CoordError::Internal(format!("files of segment {id} cannot be read: {error}"))
+                ApiError::Internal(format!("files of segment {id} cannot be read: {error}"))
             })
     }
 
     /// States of segments; an unknown one is `NotExist`, with a status of its own.
     ///
     /// # Errors
-    /// This replica does not lead. `SegmentNotFound` for an unknown one in a stale answer (`own_state`).
+    /// This replica does not lead. `SegmentNotFound` for an unknown one in a stale answer.
     pub async fn get_segment_states(
         &self,
         request: GetSegmentStatesRequest,
+        consistency: Consistency,
     ) -> Result<GetSegmentStatesResponse> {
         let ids = segment_ids(&request.segment_i_ds);
         check_id_count(ids.len())?;
-        self.barrier().await?;
+        self.node.barrier(consistency).await?;
         let _turn = self.long_answer_permit(ids.len()).await?;
         let mut room = ResponseBudget::of_part("request fewer segments at a time");
         let states = self.answer_each(&ids, &mut room, |state, &id| {
@@ -175,7 +177,7 @@ impl Coordinator {
                     end_position: segment.dml_position().as_ref().map(wire::to_position),
                     status: Some(status::ok()),
                 },
-                None if staleness().is_some() => return Err(no_segment(id)),
+                None if consistency.is_stale() => return Err(no_segment(id)),
                 None => SegmentStateInfo {
                     segment_id: id.0,
                     state: SegmentState::NotExist.into(),
@@ -194,13 +196,14 @@ impl Coordinator {
     /// collection has none of either, as in Milvus.
     ///
     /// # Errors
-    /// This replica does not lead. `CollectionNotFound` for an unknown one in a stale answer (`own_state`).
+    /// This replica does not lead. `CollectionNotFound` for an unknown one in a stale answer.
     pub async fn get_recovery_info_v2(
         &self,
         request: GetRecoveryInfoRequestV2,
+        consistency: Consistency,
     ) -> Result<GetRecoveryInfoResponseV2> {
         at_most(PARTITIONS_MAX, request.partition_i_ds.len(), "partitions")?;
-        self.barrier().await?;
+        self.node.barrier(consistency).await?;
         let collection = CollectionId(request.collection_id);
         let mut response = GetRecoveryInfoResponseV2 {
             status: Some(status::ok()),
@@ -220,9 +223,9 @@ impl Coordinator {
         let (views, channels) = {
             let state = self.state();
             if state.live_collection(collection).is_none() {
-                return match staleness() {
-                    None => Ok(response),
-                    Some(_) => Err(collections::not_found(&collection.to_string())),
+                return match consistency.is_stale() {
+                    false => Ok(response),
+                    true => Err(collections::not_found(&collection.to_string())),
                 };
             }
             let views = recovery::recovery_view(&state, collection, &partitions);
@@ -244,7 +247,7 @@ impl Coordinator {
                 let segment = state.segment(id).ok_or_else(|| {
                     let reason =
                         format!("segment {id} was removed while the response was being built");
-                    CoordError::NotReady(reason)
+                    ApiError::NotReady(reason)
                 })?;
                 Ok(wire::to_segment_info(state, segment, &[]))
             });

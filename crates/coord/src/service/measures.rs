@@ -1,7 +1,6 @@
 //! The values that the metrics history samples from this replica and its state. None requires a scan of all segments.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use quorate_meta::SegmentId;
 use quorate_meta::model::Compaction;
@@ -13,11 +12,6 @@ use crate::coordinator::Coordinator;
 const SLICE: usize = 200;
 
 impl Coordinator {
-    /// How many log entries this replica has proposed since its start, and how long they took altogether.
-    pub fn proposed(&self) -> (u64, Duration) {
-        self.node().proposer().times().sums()
-    }
-
     /// Bytes of rows that data nodes hold in memory, by their heartbeats; 0 unless this replica leads.
     pub fn buffered_bytes(&self) -> u64 {
         let Ok(scope) = self.scope() else {

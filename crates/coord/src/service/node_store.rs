@@ -9,9 +9,9 @@ use quorate_meta::{RejectReason, feature, pb};
 use quorate_rpc::proto::quorate::node::{RegisterRequest, RegisterResponse};
 
 use crate::coordinator::Coordinator;
-use crate::error::{CoordError, Result};
+use crate::error::{ApiError, Result};
 use crate::leader::Scope;
-use crate::loops::gc::StoreOwnership;
+use crate::leader::StoreOwnership;
 
 /// What the leader knows of the cluster's object store.
 struct Known {
@@ -78,7 +78,7 @@ impl Coordinator {
             (known, state.feature_level(), state.counts().segments == 0)
         };
         if let Some(why) = known.refuse(request) {
-            return Err(CoordError::Rejected(RejectReason::IllegalState, why));
+            return Err(ApiError::Rejected(RejectReason::IllegalState, why));
         }
         if !request.store_read || known.store_id != 0 {
             return Ok(None);
@@ -86,7 +86,7 @@ impl Coordinator {
         if self.objects().is_some() {
             // A new cluster marks its store when its first leader begins.
             return match seen {
-                None if is_empty => Err(CoordError::NotReady(
+                None if is_empty => Err(ApiError::NotReady(
                     "the cluster has not written its marker to the object store yet".to_owned(),
                 )),
                 _ => Ok(None),

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use quorate_leadership::Consistency::{self, Linearizable};
 use quorate_meta::command::Command;
 use quorate_meta::text::{truncate, truncate_reason};
 use quorate_meta::validation::{self, NAME_BYTES_MAX};
@@ -15,11 +16,12 @@ use quorate_rpc::proto::quorate::node::{
 };
 use quorate_rpc::proto::quorate::row::RowRange;
 
-use super::answer::ResponseBudget;
 use crate::coordinator::Coordinator;
-use crate::error::{CoordError, Result};
+use crate::error::{ApiError, Result};
 use crate::leader::NodeLease;
 use crate::{milvus, outbound};
+use quorate_leadership::ResponseBudget;
+use quorate_rpc::status::Code;
 
 /// How long a data node may take to answer when its address is verified.
 const CALL_BACK_TIMEOUT: Duration = Duration::from_secs(2);
@@ -34,7 +36,7 @@ impl Coordinator {
         address: &str,
         session: &str,
     ) -> std::result::Result<(), String> {
-        match self.data_nodes().session(address, CALL_BACK_TIMEOUT).await {
+        match self.data_nodes.session(address, CALL_BACK_TIMEOUT).await {
             // Milvus's own data nodes report no session.
             Ok(told) if told.as_ref().is_none_or(|told| told == session) => Ok(()),
             Ok(_) => Err(format!(
@@ -55,11 +57,11 @@ impl Coordinator {
     pub async fn register(&self, request: RegisterRequest) -> Result<RegisterResponse> {
         let scope = self.scope()?;
         quorate_rpc::channel::check_address(&request.address)
-            .map_err(|error| CoordError::Invalid(error.to_string()))?;
+            .map_err(|error| ApiError::Invalid(error.to_string()))?;
         validation::name("certificate name", &request.certificate, NAME_BYTES_MAX)
-            .map_err(|problem| CoordError::Invalid(problem.to_string()))?;
+            .map_err(|problem| ApiError::Invalid(problem.to_string()))?;
         if !request.certificate.is_empty() && self.state().feature_level() < feature::ACCESS {
-            return Err(CoordError::NotReady(
+            return Err(ApiError::NotReady(
                 "some replicas still run an earlier release, which cannot connect to a data node over TLS \
                  (QUORATE_DATANODE_TLS)"
                     .to_owned(),
@@ -67,10 +69,10 @@ impl Coordinator {
         }
         // A Milvus may still find this replica although it lacks the setting.
         let lease = self
-            .etcd()
+            .etcd
             .read(|rows| quorate_etcd::lease(rows, milvus::LEASE));
         if self.settings().mode.is_milvus() || lease.is_ok_and(|lease| lease.is_some()) {
-            return Err(CoordError::Invalid(
+            return Err(ApiError::Invalid(
                 "this cluster serves Milvus, which has its own data nodes (quorate.milvus.rootPath); use another \
                  cluster for Quorate's data nodes"
                     .to_owned(),
@@ -87,7 +89,7 @@ impl Coordinator {
             let place = outbound::node_endpoint(&request.address, &request.certificate);
             let called = self.verify_address(&place, &request.session).await;
             called.map_err(|problem| {
-                CoordError::Unreachable(format!(
+                ApiError::Failed(Code::NodeNotAvailable, format!(
                     "{problem}; start it with --advertise HOST:PORT set to an address that others can reach, and a \
                      matching --listen"
                 ))
@@ -137,13 +139,13 @@ impl Coordinator {
             .is_some_and(|node| node.session == request.session);
         if !known {
             // The state here may be behind.
-            self.barrier().await?;
+            self.node.barrier(Linearizable).await?;
             let known = self
                 .state()
                 .node(node)
                 .is_some_and(|node| node.session == request.session);
             if !known {
-                return Err(CoordError::Rejected(
+                return Err(ApiError::Rejected(
                     RejectReason::NodeNotFound,
                     format!(
                         "data node {} is not registered with this session; register again",
@@ -202,10 +204,14 @@ impl Coordinator {
     ///
     /// # Errors
     /// `ChannelNotFound`, or this replica does not lead.
-    pub async fn get_coverage(&self, request: GetCoverageRequest) -> Result<GetCoverageResponse> {
-        let state = self.read().await?;
+    pub async fn get_coverage(
+        &self,
+        request: GetCoverageRequest,
+        consistency: Consistency,
+    ) -> Result<GetCoverageResponse> {
+        let state = self.node.read(consistency).await?;
         let row = state.channel(&request.channel).ok_or_else(|| {
-            CoordError::Rejected(
+            ApiError::Rejected(
                 RejectReason::ChannelNotFound,
                 format!("channel not found[channel={}]", truncate(&request.channel)),
             )

@@ -16,9 +16,10 @@ use quorate_meta::plan::flush::is_durable;
 use quorate_meta::text::truncate;
 use quorate_meta::{RejectReason as Refusal, SegmentId, State};
 use quorate_rpc::proto::quorate::admin::{GetReasonsRequest, GetReasonsResponse, Measure, Reason};
+use quorate_runtime::millis;
 
 use crate::coordinator::Coordinator;
-use crate::error::{CoordError, Result};
+use crate::error::{ApiError, Result};
 use crate::leader::{NodeOrder, Scope};
 use crate::loops::{SEGMENTS_SWEEP, next_owner};
 
@@ -50,7 +51,7 @@ pub(super) fn reason(not_yet: &str, why: &impl PlanReason, next: Option<Duration
         text: why.to_string(),
         rules: why.rules().iter().map(|rule| (*rule).to_owned()).collect(),
         measures: measures.collect(),
-        next_look_ms: next.map(|next| u64::try_from(next.as_millis()).unwrap_or(u64::MAX)),
+        next_look_ms: next.map(millis),
     }
 }
 
@@ -78,11 +79,11 @@ impl Coordinator {
                 let state = self.state();
                 let row = state.channel(name).ok_or_else(|| {
                     let detail = format!("channel not found[channel={}]", truncate(name));
-                    CoordError::Rejected(Refusal::ChannelNotFound, detail)
+                    ApiError::Rejected(Refusal::ChannelNotFound, detail)
                 })?;
                 Ok(all(self.channel_reasons(&scope, &state, row)))
             }
-            _ => Err(CoordError::Invalid(
+            _ => Err(ApiError::Invalid(
                 "specify exactly one segment, channel or index".into(),
             )),
         }

@@ -1,5 +1,6 @@
 //! SaveBinlogPaths: commits the binlogs that a data node has written (`docs/rules.md` §4.3 to §4.7).
 
+use quorate_leadership::Consistency::Linearizable;
 use quorate_meta::command::Command;
 use quorate_meta::model::SegmentState;
 use quorate_meta::plan::new_files::{NewFiles, new_files};
@@ -10,7 +11,7 @@ use quorate_rpc::status;
 
 use super::{POSITIONS_MAX, at_most, source_of};
 use crate::coordinator::Coordinator;
-use crate::error::{CoordError, Result, no_segment};
+use crate::error::{ApiError, Result, no_segment};
 use crate::milvus::late_deletes;
 use crate::{metrics, reported_logs, wire};
 
@@ -38,7 +39,7 @@ impl Coordinator {
         check_size(&request)?;
         let scope = self.scope()?;
         for _ in 0..TRIES {
-            self.barrier().await?;
+            self.node.barrier(Linearizable).await?;
             let saved = match self.save_command(&request) {
                 Ok(command) => scope.propose_unfenced(Command::SaveBinlogs(command)).await,
                 // Errors come in Milvus's order: first about the owner of the channel, then about the segment, and only
@@ -59,12 +60,9 @@ impl Coordinator {
                     return Ok(status::ok());
                 }
                 // Another save has changed the segment meanwhile: read it again.
-                Err(CoordError::Rejected(RejectReason::FilesChanged, _)) => {}
+                Err(ApiError::Rejected(RejectReason::FilesChanged, _)) => {}
                 Err(error) => {
-                    if matches!(
-                        error,
-                        CoordError::Rejected(RejectReason::ChannelNotFound, _)
-                    ) {
+                    if matches!(error, ApiError::Rejected(RejectReason::ChannelNotFound, _)) {
                         metrics::WRITES_FENCED
                             .with(["SaveBinlogPaths"])
                             .increment(1);
@@ -73,7 +71,7 @@ impl Coordinator {
                 }
             }
         }
-        Err(CoordError::Overloaded(format!(
+        Err(ApiError::Overloaded(format!(
             "too many concurrent saves to segment {}",
             request.segment_id
         )))
@@ -121,7 +119,7 @@ impl Coordinator {
         let NewFiles { refs, replaced } =
             new_files(&known, told, feature_level).map_err(|problem| {
                 let reason = format!("segment {}: {problem}", segment.id);
-                CoordError::Rejected(RejectReason::IllegalState, reason)
+                ApiError::Rejected(RejectReason::IllegalState, reason)
             })?;
         check_ranges(request)?;
         // A repeated save brings no rows: they are counted already.
@@ -241,7 +239,7 @@ fn check_ranges(request: &SaveBinlogPathsRequest) -> Result<()> {
     if named <= u128::try_from(held).unwrap_or(0) {
         return Ok(());
     }
-    Err(CoordError::Invalid(format!(
+    Err(ApiError::Invalid(format!(
         "segment {}: the request reports {named} rows, but its binlogs contain {held}",
         request.segment_id
     )))

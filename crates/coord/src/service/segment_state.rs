@@ -1,5 +1,6 @@
 //! Manual segment state changes: Milvus's SetSegmentState and MarkSegmentsDropped.
 
+use quorate_leadership::Consistency::Linearizable;
 use quorate_meta::command::Command;
 use quorate_meta::{DataNodeId, RejectReason, SegmentId, pb};
 use quorate_rpc::proto::milvus::common::{self, SegmentState};
@@ -10,7 +11,7 @@ use quorate_rpc::status::{self, Code};
 
 use super::{at_most, segment_ids};
 use crate::coordinator::Coordinator;
-use crate::error::{CoordError, Result};
+use crate::error::{ApiError, Result};
 use crate::leader::Scope;
 use crate::wire;
 
@@ -30,7 +31,7 @@ impl Coordinator {
     ) -> Result<common::Status> {
         at_most(DROPS_MAX, request.segment_ids.len(), "segments")?;
         let scope = self.scope()?;
-        self.barrier().await?;
+        self.node.barrier(Linearizable).await?;
         let ids = segment_ids(&request.segment_ids);
         self.check_droppable(&ids)?;
         for id in ids {
@@ -49,7 +50,7 @@ impl Coordinator {
         request: SetSegmentStateRequest,
     ) -> Result<SetSegmentStateResponse> {
         let scope = self.scope()?;
-        self.barrier().await?;
+        self.node.barrier(Linearizable).await?;
         let (id, wanted) = (SegmentId(request.segment_id), request.new_state());
         if wanted == SegmentState::Dropped {
             self.check_droppable(&[id])?;
@@ -83,7 +84,7 @@ impl Coordinator {
             state.kept_segment(**id).is_some() && state.healthy_segment(**id).is_none()
         };
         match ids.iter().find(is_restorable) {
-            Some(id) => Err(CoordError::Rejected(
+            Some(id) => Err(ApiError::Rejected(
                 RejectReason::IllegalState,
                 format!(
                     "segment {id} belongs to a dropped partition or collection that can be restored; restore that first, then drop the segment"
@@ -121,11 +122,11 @@ impl Coordinator {
             };
             match scope.propose_unfenced(Command::SaveBinlogs(command)).await {
                 // Another data node has the channel by now.
-                Err(CoordError::Rejected(RejectReason::ChannelNotFound, _)) => {}
+                Err(ApiError::Rejected(RejectReason::ChannelNotFound, _)) => {}
                 outcome => return outcome.map(drop),
             }
         }
-        Err(CoordError::Overloaded(format!(
+        Err(ApiError::Overloaded(format!(
             "the channel of segment {id} keeps moving between data nodes"
         )))
     }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use quorate_leadership::Consistency;
 use quorate_meta::decide::limits::PARTITIONS_MAX;
 use quorate_meta::model::{Level, Segment, SegmentState};
 use quorate_meta::{CollectionId, SegmentId};
@@ -16,20 +17,20 @@ use quorate_rpc::status;
 use super::{at_most, collections};
 use crate::coordinator::Coordinator;
 use crate::error::Result;
-use quorate_leadership::own_state::staleness;
 
 impl Coordinator {
     /// Saved rows of a collection. As in Milvus, deleted ones count until they are compacted away, and an unknown
     /// collection has none.
     ///
     /// # Errors
-    /// This replica does not lead. `CollectionNotFound` for an unknown one in an answer [from memory](quorate_leadership::own_state).
+    /// This replica does not lead. `CollectionNotFound` for an unknown one in a stale read.
     pub async fn get_collection_statistics(
         &self,
         request: GetCollectionStatisticsRequest,
+        consistency: Consistency,
     ) -> Result<GetCollectionStatisticsResponse> {
         let rows = self
-            .count_rows(request.collection_id, &BTreeSet::new())
+            .count_rows(request.collection_id, &BTreeSet::new(), consistency)
             .await?;
         Ok(GetCollectionStatisticsResponse {
             stats: row_count(rows),
@@ -44,10 +45,13 @@ impl Coordinator {
     pub async fn get_partition_statistics(
         &self,
         request: GetPartitionStatisticsRequest,
+        consistency: Consistency,
     ) -> Result<GetPartitionStatisticsResponse> {
         at_most(PARTITIONS_MAX, request.partition_i_ds.len(), "partitions")?;
         let partitions: BTreeSet<i64> = request.partition_i_ds.into_iter().collect();
-        let rows = self.count_rows(request.collection_id, &partitions).await?;
+        let rows = self
+            .count_rows(request.collection_id, &partitions, consistency)
+            .await?;
         Ok(GetPartitionStatisticsResponse {
             stats: row_count(rows),
             status: Some(status::ok()),
@@ -62,12 +66,18 @@ impl Coordinator {
     pub async fn get_segments_by_states(
         &self,
         request: GetSegmentsByStatesRequest,
+        consistency: Consistency,
     ) -> Result<GetSegmentsByStatesResponse> {
         let states: BTreeSet<i32> = request.states.iter().copied().collect();
         let is_wanted = |shown: SegmentState| {
             shown != SegmentState::Dropped && states.contains(&(shown as i32))
         };
-        let found = self.find_segments(request.collection_id, request.partition_id, is_wanted);
+        let found = self.find_segments(
+            request.collection_id,
+            request.partition_id,
+            is_wanted,
+            consistency,
+        );
         Ok(GetSegmentsByStatesResponse {
             segments: found.await?,
             status: Some(status::ok()),
@@ -82,11 +92,17 @@ impl Coordinator {
     pub async fn get_flushed_segments(
         &self,
         request: GetFlushedSegmentsRequest,
+        consistency: Consistency,
     ) -> Result<GetFlushedSegmentsResponse> {
         let is_wanted = |shown: SegmentState| {
             shown.is_flush_state() || request.include_unhealthy && shown == SegmentState::Dropped
         };
-        let found = self.find_segments(request.collection_id, request.partition_id, is_wanted);
+        let found = self.find_segments(
+            request.collection_id,
+            request.partition_id,
+            is_wanted,
+            consistency,
+        );
         Ok(GetFlushedSegmentsResponse {
             segments: found.await?,
             status: Some(status::ok()),
@@ -94,8 +110,13 @@ impl Coordinator {
     }
 
     /// Saved rows of these partitions, or of all if none is named.
-    async fn count_rows(&self, collection: i64, partitions: &BTreeSet<i64>) -> Result<i64> {
-        let segments = self.segments_to_tell(collection).await?;
+    async fn count_rows(
+        &self,
+        collection: i64,
+        partitions: &BTreeSet<i64>,
+        consistency: Consistency,
+    ) -> Result<i64> {
+        let segments = self.segments_to_tell(collection, consistency).await?;
         let is_wanted = |segment: &Segment| {
             let is_named = partitions.is_empty() || partitions.contains(&segment.partition.0);
             is_named && segment.level != Level::L0
@@ -119,8 +140,9 @@ impl Coordinator {
         collection: i64,
         partition: i64,
         is_wanted: impl Fn(SegmentState) -> bool,
+        consistency: Consistency,
     ) -> Result<Vec<i64>> {
-        let segments = self.segments_to_tell(collection).await?;
+        let segments = self.segments_to_tell(collection, consistency).await?;
         let _turn = self.long_answer_permit(segments.len()).await?;
         let mut found = Vec::new();
         self.in_slices(&segments, |state, slice| {
@@ -137,11 +159,15 @@ impl Coordinator {
     }
 
     /// All segments of a collection, for a read. Only the leader says that there is no such collection.
-    async fn segments_to_tell(&self, collection: i64) -> Result<Vec<SegmentId>> {
-        self.barrier().await?;
+    async fn segments_to_tell(
+        &self,
+        collection: i64,
+        consistency: Consistency,
+    ) -> Result<Vec<SegmentId>> {
+        self.node.barrier(consistency).await?;
         let collection = CollectionId(collection);
         let is_known = self.state().live_collection(collection).is_some();
-        if !is_known && staleness().is_some() {
+        if !is_known && consistency.is_stale() {
             return Err(collections::not_found(&collection.to_string()));
         }
         Ok(self.segments_of(collection))

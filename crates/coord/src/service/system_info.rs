@@ -7,6 +7,7 @@ mod nodes;
 
 use std::collections::BTreeMap;
 
+use quorate_leadership::Consistency::Linearizable;
 use quorate_meta::CollectionId;
 use quorate_meta::text::truncate;
 use quorate_rpc::proto::milvus::milvus::{
@@ -18,9 +19,6 @@ use serde_json::{Map, Value, json};
 use crate::coordinator::Coordinator;
 use crate::error::Result;
 use nodes::component;
-
-pub use host::resident_bytes;
-pub(crate) use nodes::NodeInfos;
 
 /// The one metric there is.
 const SYSTEM_INFO: &str = "system_info";
@@ -59,7 +57,7 @@ impl Coordinator {
             });
         }
         let stored: Vec<(CollectionId, u64)> = {
-            let state = self.read().await?;
+            let state = self.node.read(Linearizable).await?;
             state.stored_bytes().collect()
         };
         let nodes = self.node_infos(&scope).await;
@@ -100,7 +98,7 @@ impl Coordinator {
     /// This replica does not lead.
     pub async fn check_health(&self, _: CheckHealthRequest) -> Result<CheckHealthResponse> {
         let scope = self.scope()?;
-        self.barrier().await?;
+        self.node.barrier(Linearizable).await?;
         let mut reasons = self.node_problems(&scope).await;
         reasons.truncate(REASONS_MAX);
         Ok(CheckHealthResponse {

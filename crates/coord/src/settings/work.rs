@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use quorate_runtime::millis;
+
 /// When compactions are planned, and how many run where.
 /// [`CompactPolicy`](quorate_meta::plan::compact::CompactPolicy) says which ones are planned.
 #[derive(Clone, Debug, PartialEq)]
@@ -84,12 +86,11 @@ impl Default for WorkConfig {
 impl WorkConfig {
     /// The backoff in ms after this many failures in a row; 0 after none.
     pub fn backoff_ms(&self, failures: u32) -> u64 {
-        let ms = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
         match failures {
             0 => 0,
-            failures => ms(self.retry_min)
+            failures => millis(self.retry_min)
                 .saturating_mul(1 << (failures - 1).min(32))
-                .min(ms(self.retry_max)),
+                .min(millis(self.retry_max)),
         }
     }
 }

@@ -10,7 +10,7 @@ use quorate_rpc::proto::milvus::data::{ChannelWatchInfo, ChannelWatchState, Vcha
 use quorate_rpc::proto::milvus::schema::CollectionSchema;
 
 use super::{to_position, to_segment_info};
-use crate::error::{CoordError, Result};
+use crate::error::{ApiError, Result};
 
 /// The schema of a collection.
 ///
@@ -18,7 +18,7 @@ use crate::error::{CoordError, Result};
 /// It cannot be decoded; it was checked when it was stored.
 pub(crate) fn schema_of(row: &CollectionRow) -> Result<CollectionSchema> {
     CollectionSchema::decode(row.schema.as_ref()).map_err(|error| {
-        CoordError::Internal(format!(
+        ApiError::Internal(format!(
             "schema of collection {} is corrupt: {error}",
             row.id
         ))

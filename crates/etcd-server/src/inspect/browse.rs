@@ -4,7 +4,8 @@ use std::io;
 
 use quorate_etcd::inspect::{KeyVersion, first_change, key_versions, lease_text, level};
 use quorate_etcd::{Rows, api};
-use quorate_leadership::CoordError;
+use quorate_leadership::ApiError;
+use quorate_leadership::Consistency;
 use quorate_meta::byte_text::{escape, escape_lines};
 use quorate_rpc::proto::quorate::keys::{
     Entry, GetKeyRequest, GetKeyResponse, KeyRevision, ListKeysRequest, ListKeysResponse,
@@ -72,9 +73,10 @@ impl EtcdServer {
         &self,
         scope: &KeyScope,
         request: &ListKeysRequest,
+        consistency: Consistency,
     ) -> EtcdResult<ListKeysResponse> {
         let from = parse_key(&request.from)?;
-        self.node.barrier().await?;
+        self.node.barrier(consistency).await?;
         if !scope.is_whole() {
             let entry = |prefix: &Vec<u8>| Entry {
                 name: escape(&prefix[scope.requested.len()..]),
@@ -109,13 +111,14 @@ impl EtcdServer {
         &self,
         scope: &KeyScope,
         request: &GetKeyRequest,
+        consistency: Consistency,
     ) -> EtcdResult<GetKeyResponse> {
         let key = &scope.requested;
         if key.is_empty() || request.revision < 0 {
             let problem = "the key must not be empty, and the revision must not be negative";
-            return Err(CoordError::Invalid(problem.into()).into());
+            return Err(ApiError::Invalid(problem.into()).into());
         }
-        self.node.barrier().await?;
+        self.node.barrier(consistency).await?;
         let (revisions, more) = self.search(|rows| revisions(rows, key)).await?;
         let mut response = GetKeyResponse {
             revisions,

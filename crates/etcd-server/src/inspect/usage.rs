@@ -12,6 +12,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use quorate_etcd::inspect::{count_keys, first_change};
 use quorate_etcd::prefix_sizes::{PrefixSizes, Size, SizeCounter};
+use quorate_leadership::Consistency;
 use quorate_meta::byte_text::escape;
 use quorate_rpc::proto::quorate::keys::{GetUsageResponse, PrefixUsage, Store};
 use tokio::time::{Instant, sleep};
@@ -174,8 +175,12 @@ impl EtcdServer {
     ///
     /// # Errors
     /// This replica cannot serve reads, or the disk failed.
-    pub async fn usage(&self, scope: &KeyScope) -> EtcdResult<GetUsageResponse> {
-        self.node.barrier().await?;
+    pub async fn usage(
+        &self,
+        scope: &KeyScope,
+        consistency: Consistency,
+    ) -> EtcdResult<GetUsageResponse> {
+        self.node.barrier(consistency).await?;
         let until = Instant::now() + REQUEST_TIME_MAX;
         let _turn = self.usage.turn.lock().await;
         let oldest = self.usage.samples.lock().front().cloned();

@@ -14,6 +14,7 @@ use quorate_etcd::log::command::Command as Change;
 use quorate_etcd::log::{Skip, Trim};
 use quorate_etcd::{HistoryRetention, Rows, is_trimmed, outdated};
 use quorate_raft_store::runtime::run_blocking;
+use quorate_runtime::millis;
 use tokio::time::Instant;
 
 use crate::command::{decode_answer, to_command};
@@ -136,7 +137,7 @@ fn bounds(
     oldest_revision: i64,
     aged: impl Fn(u64) -> u64,
 ) -> (HistoryRetention, HistoryRetention) {
-    let age_ms = u64::try_from(settings.history_age.as_millis()).unwrap_or(u64::MAX);
+    let age_ms = millis(settings.history_age);
     let bytes_max = settings.history_bytes_max.min(bytes_fitting);
     let keep = |age_ms: u64, bytes_max| HistoryRetention {
         oldest_ms: aged(age_ms),

@@ -18,7 +18,7 @@ use crate::expiry::RevokeOutcome;
 use crate::metrics;
 use crate::server::EtcdServer;
 use crate::server::Scope;
-use quorate_leadership::CoordError;
+use quorate_leadership::ApiError;
 
 const ROUND: Duration = Duration::from_millis(250);
 /// Leases revoked at a time. Their commands share entries, and leave room for others there.
@@ -99,10 +99,10 @@ async fn end(scope: &Scope, id: i64) {
         Err(EtcdError::Failed(error)) => {
             tracing::info!(id, %error, "failed to revoke expired lease");
             match error {
-                CoordError::NotLeader { .. }
-                | CoordError::NotReady(_)
-                | CoordError::Overloaded(_)
-                | CoordError::ReadOnly(_) => RevokeOutcome::Never,
+                ApiError::NotLeader { .. }
+                | ApiError::NotReady(_)
+                | ApiError::Overloaded(_)
+                | ApiError::ReadOnly(_) => RevokeOutcome::Never,
                 _ => RevokeOutcome::Perhaps,
             }
         }

@@ -7,11 +7,11 @@ use http::{HeaderMap, Request, StatusCode};
 
 use super::{Protocol, end_flag};
 use crate::body::BodyError;
+use crate::fast_path::FastResponse;
 use crate::frame::{flag, kind};
 use crate::link::Part;
 use crate::reason::Reason;
 use crate::stream::{Rest, Running, Stream, Unsent};
-use crate::whole::WholeResponse;
 
 /// No more data is framed while so many bytes wait to be written. What comes meanwhile is not behind them then.
 const AHEAD_BYTES: usize = 256 << 10;
@@ -53,7 +53,7 @@ impl Protocol {
         None
     }
 
-    fn put_whole(&mut self, id: u32, answer: WholeResponse) {
+    fn put_whole(&mut self, id: u32, answer: FastResponse) {
         let (status, headers) = &*answer.head;
         self.put_answer(id, *status, headers, answer.rest.is_none());
         if let Some((bytes, trailers)) = answer.rest {

@@ -9,6 +9,7 @@ use quorate_ingest::{
 };
 use quorate_rpc::Client;
 use quorate_rpc::proto::quorate::admin::StatusResponse;
+use quorate_runtime::millis;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
@@ -93,7 +94,7 @@ impl Demo {
             what: what.into(),
             rows,
             bytes,
-            took_ms: u64::try_from(took.as_millis()).unwrap_or(u64::MAX),
+            took_ms: millis(took),
         };
         quorate_runtime::stderr::tell!("{:>6} ms  {}: {}", stage.took_ms, stage.stage, stage.what);
         self.stages.push(stage);

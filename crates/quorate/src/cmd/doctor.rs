@@ -7,7 +7,7 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use quorate_coord::CoordError;
+use quorate_coord::ApiError;
 use quorate_coord::milvus::doctor::{
     DoctorError, EtcdError, KeySource, Patient, examine, find_roots,
 };
@@ -237,7 +237,7 @@ async fn examine_milvus(
 
 fn failure(error: DoctorError) -> CliError {
     match error {
-        DoctorError::Keys(EtcdError::Failed(CoordError::NotReady(problem))) => {
+        DoctorError::Keys(EtcdError::Failed(ApiError::NotReady(problem))) => {
             CliError::unavailable(anyhow::anyhow!("cannot read Milvus's keys from {problem}"))
         }
         DoctorError::Keys(EtcdError::Refused(_)) => CliError::failed(error)

@@ -9,6 +9,7 @@ use quorate_ingest::{
     SourceFile, WaitedFor, keys_of_fraction,
 };
 use quorate_rpc::Client;
+use quorate_runtime::millis;
 use serde::Serialize;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -225,10 +226,6 @@ fn error_of(error: IngestError) -> CliError {
     }
 }
 
-fn ms(duration: Duration) -> u64 {
-    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
-}
-
 fn slowest_view(slow: SlowestChannel) -> SlowestView {
     let reason = reason_of(&slow);
     let (waited_for, waited) = slow.waited_for;
@@ -237,11 +234,11 @@ fn slowest_view(slow: SlowestChannel) -> SlowestView {
         channel: slow.channel,
         node_id,
         node_address,
-        elapsed_ms: ms(slow.took),
-        others_ms: slow.others_took.map(ms),
+        elapsed_ms: millis(slow.took),
+        others_ms: slow.others_took.map(millis),
         much_slower: slow.is_much_slower,
         waited_for: waited_for.name(),
-        waited_ms: ms(waited),
+        waited_ms: millis(waited),
         reason,
     }
 }
@@ -278,8 +275,8 @@ fn view_of(report: IngestReport) -> IngestView {
         bytes_sent: progress.bytes_sent,
         leader_changes: progress.leader_changes,
         owner_changes: progress.owner_changes,
-        longest_gap_ms: ms(progress.longest_gap),
-        elapsed_ms: ms(report.elapsed),
+        longest_gap_ms: millis(progress.longest_gap),
+        elapsed_ms: millis(report.elapsed),
         deleted: 0,
         slowest_channel,
     }

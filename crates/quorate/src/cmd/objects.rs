@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use quorate_coord::milvus::doctor::EXAMPLES_MAX;
+use quorate_coord::milvus::doctor::{EXAMPLES_MAX, Severity};
 use quorate_rpc::Retry;
 use quorate_rpc::proto::milvus::data::MarkSegmentsDroppedRequest;
 use quorate_rpc::proto::quorate::admin::{CheckObjectsRequest, CheckObjectsResponse};
@@ -139,7 +139,7 @@ impl Report {
         };
         let finding = (!self.ok).then(|| Finding {
             check: "segment-files".to_owned(),
-            severity: "critical".to_owned(),
+            severity: Severity::Critical.name().to_owned(),
             problem: "live segments have missing or truncated files".to_owned(),
             advice: "Restore the files. `quorate check --objects` lists the segments and the alternatives".to_owned(),
             count: self.damaged_segments,

@@ -8,6 +8,7 @@ use quorate_etcd::KeyBounds;
 use quorate_meta::pb::{AccessRole, AccessTokenRow, TimeRow};
 use quorate_meta::{State, Ts};
 use quorate_rpc::Role;
+use quorate_runtime::millis;
 use tokio::time::Instant;
 
 /// BLAKE3 of a token.
@@ -56,7 +57,7 @@ impl Default for FollowerTime {
 
 impl FollowerTime {
     fn passed_ms(&self) -> u64 {
-        u64::try_from(self.start.elapsed().as_millis()).unwrap_or(u64::MAX)
+        millis(self.start.elapsed())
     }
 
     /// Takes the time from the log.

@@ -2,6 +2,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use http_body_util::BodyExt;
 use tokio::sync::Notify;
+use tower::Layer;
 use tower::service_fn;
 
 use super::*;

@@ -7,17 +7,12 @@ mod routes;
 mod stream;
 mod value;
 
-use std::future::ready;
-use std::task::{Context, Poll};
-
-use futures::future::Either;
 use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, Uri, header};
 use http_body_util::{BodyExt, Full, Limited};
 use prost_reflect::MethodDescriptor;
 use serde_json::json;
 use tonic::body::Body;
 use tonic::{Code, Status};
-use tower::{Layer, Service};
 
 use super::call::{Unanswered, answered, call, framed, http_code, turn};
 use super::method_of;
@@ -25,7 +20,7 @@ use crate::budget::CallMemory;
 use crate::calls::Call;
 use crate::codec::process_message;
 use crate::headers;
-use crate::ready::{Answering, take_ready};
+use crate::middleware::{Handling, HttpService, Middleware, defer, pass, respond, take_ready};
 use crate::refusal::{HttpError, is_grpc};
 use routes::Found;
 
@@ -51,56 +46,28 @@ impl EtcdJsonLayer {
     }
 }
 
-impl<S> Layer<S> for EtcdJsonLayer {
-    type Service = EtcdJson<S>;
+crate::impl_layer!(EtcdJsonLayer);
 
-    fn layer(&self, inner: S) -> EtcdJson<S> {
-        let layer = *self;
-        EtcdJson { inner, layer }
-    }
-}
-
-/// The service of [`EtcdJsonLayer`].
-#[derive(Clone, Debug)]
-pub struct EtcdJson<S> {
-    inner: S,
-    layer: EtcdJsonLayer,
-}
-
-impl<S> Service<Request<Body>> for EtcdJson<S>
-where
-    S: Service<Request<Body>, Response = Response<Body>> + Clone + Send + 'static,
-    S::Future: Send + 'static,
-    S::Error: Send + 'static,
-{
-    type Response = Response<Body>;
-    type Error = S::Error;
-    type Future = Either<S::Future, Answering<S::Error>>;
-
-    fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), S::Error>> {
-        self.inner.poll_ready(cx)
-    }
-
-    fn call(&mut self, request: Request<Body>) -> Self::Future {
+impl Middleware for EtcdJsonLayer {
+    fn call<S: HttpService>(&self, inner: &mut S, request: Request<Body>) -> Handling<S> {
         if is_grpc(request.headers()) {
-            return Either::Left(self.inner.call(request));
+            return pass(inner, request);
         }
-        let at_once = |answer| Either::Right(Box::pin(ready(Ok(answer))) as Answering<S::Error>);
         let path = request.uri().path();
         let asked = match routes::find(path) {
-            Found::Nothing => return Either::Left(self.inner.call(request)),
+            Found::Nothing => return pass(inner, request),
             Found::Unserved(problem) => {
-                return at_once(gateway_error(&Status::unimplemented(problem)));
+                return respond(gateway_error(&Status::unimplemented(problem)));
             }
             Found::Call(_) if request.method() != Method::POST => {
-                return at_once(not_allowed(path));
+                return respond(not_allowed(path));
             }
             Found::Call(call) => call,
         };
         let method = method_of(asked);
-        let mut inner = take_ready(&mut self.inner);
-        let bytes_max = self.layer.body_bytes_max;
-        Either::Right(Box::pin(async move {
+        let mut inner = take_ready(inner);
+        let bytes_max = self.body_bytes_max;
+        defer(async move {
             let (head, body) = request.into_parts();
             let body = match body_of(&method, body, bytes_max).await {
                 Ok(body) => body,
@@ -114,7 +81,7 @@ where
                 true => stream::answer_of(method.output(), answer).await,
                 false => answer_of(&method, answer, memory).await,
             })
-        }))
+        })
     }
 }
 

@@ -2,10 +2,12 @@
 
 use std::collections::BTreeSet;
 use std::convert::Infallible;
+use std::task::Poll;
 use std::time::Duration;
 
 use prost::Message;
 use serde_json::json;
+use tower::Layer;
 use tower::ServiceExt;
 
 use super::call::PREFIX_BYTES;

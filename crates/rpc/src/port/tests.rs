@@ -118,14 +118,14 @@ async fn any_authority_is_served_and_told() {
 
 #[test]
 fn a_whole_answer_has_a_message_or_a_refusal() {
-    let told = whole_answer(Ok(Bytes::from_static(b"message")));
+    let told = fast_response(Ok(Bytes::from_static(b"message")));
     assert_eq!(told.head.1["content-type"], "application/grpc");
     let (message, end) = told.rest.unwrap();
     assert_eq!(
         (&message[..], &end["grpc-status"]),
         (&b"message"[..], &"0".parse().unwrap())
     );
-    let refused = whole_answer(Err(Status::not_found("x".repeat(10_000))));
+    let refused = fast_response(Err(Status::not_found("x".repeat(10_000))));
     assert!(refused.rest.is_none());
     let refusal = Status::from_header_map(&refused.head.1).unwrap();
     assert_eq!(refusal.code(), Code::NotFound);

@@ -22,6 +22,7 @@ use crate::budget::{BudgetLayer, CallBudget};
 use crate::call_origin::RelaySender;
 use crate::channel::{MAX_ENCODE_BYTES, MAX_REQUEST_BYTES};
 use crate::forward::deadline_of;
+use crate::middleware::HttpService;
 use crate::proto::quorate::peer::relay_server::{Relay, RelayServer};
 use crate::proto::quorate::peer::{
     ForwardedAnswer, ForwardedAnswers, ForwardedCall, ForwardedCalls,
@@ -35,19 +36,22 @@ const RUNNING_MAX: usize = 16_384;
 /// A message gets no further answers beyond this size.
 const MESSAGE_BYTES: usize = 256 << 10;
 
-/// Answers forwarded calls that need none of the layers inside.
-pub trait DirectCalls: Send + Sync {
-    /// Answers a call with a message, framed as in a gRPC call; none: it is for the services.
-    fn answer(&self, call: &DirectCall<'_>) -> Option<BoxFuture<'static, Result<Bytes, Status>>>;
+/// The fast path for forwarded requests, which bypasses the inner layers.
+pub trait RelayFastPath: Send + Sync {
+    /// Serves a request, and returns the response as a gRPC frame. `None`: it takes the regular path.
+    fn serve(
+        self: Arc<Self>,
+        call: &RelayedRequest<'_>,
+    ) -> Option<BoxFuture<'static, Result<Bytes, Status>>>;
 }
 
 /// A forwarded call.
-pub struct DirectCall<'a> {
+pub struct RelayedRequest<'a> {
     call: &'a ForwardedCall,
     sender: Option<&'a RelaySender>,
 }
 
-impl DirectCall<'_> {
+impl RelayedRequest<'_> {
     /// `/package.Service/Method`
     pub fn path(&self) -> &str {
         &self.call.path
@@ -79,7 +83,7 @@ impl DirectCall<'_> {
 pub struct RelayLayer {
     closed: CancellationToken,
     budget: CallBudget,
-    direct: Option<Arc<dyn DirectCalls>>,
+    fast_path: Option<Arc<dyn RelayFastPath>>,
 }
 
 impl RelayLayer {
@@ -89,24 +93,27 @@ impl RelayLayer {
         Self {
             closed,
             budget,
-            direct: None,
+            fast_path: None,
         }
     }
 
-    /// Asks `direct` first.
+    /// Asks `fast_path` first.
     #[must_use]
-    pub fn with_direct(self, direct: Arc<dyn DirectCalls>) -> Self {
-        let direct = Some(direct);
-        Self { direct, ..self }
+    pub fn with_fast_path(self, fast_path: Arc<dyn RelayFastPath>) -> Self {
+        let fast_path = Some(fast_path);
+        Self { fast_path, ..self }
     }
 
     /// Answers a call without the services, if that is possible.
-    fn answer_directly(
+    fn try_fast_path(
         &self,
         sender: Option<&RelaySender>,
         call: &ForwardedCall,
     ) -> Option<BoxFuture<'static, ForwardedAnswer>> {
-        let answer = self.direct.as_ref()?.answer(&DirectCall { call, sender })?;
+        let answer = self
+            .fast_path
+            .clone()?
+            .serve(&RelayedRequest { call, sender })?;
         // Counted until the answer is in a message. Without room for it, the services refuse it.
         let share = self.budget.share(None, call.body.len())?;
         let id = call.id;
@@ -136,26 +143,7 @@ pub struct Relaying<S> {
     layer: RelayLayer,
 }
 
-/// What answers a call: the services inside, with their layers.
-trait Answering:
-    Service<Request<Body>, Response = Response<Body>, Error = Infallible, Future: Send>
-    + Clone
-    + Send
-    + Sync
-    + 'static
-{
-}
-
-impl<S> Answering for S where
-    S: Service<Request<Body>, Response = Response<Body>, Error = Infallible, Future: Send>
-        + Clone
-        + Send
-        + Sync
-        + 'static
-{
-}
-
-impl<S: Answering> Service<Request<Body>> for Relaying<S> {
+impl<S: HttpService + Sync> Service<Request<Body>> for Relaying<S> {
     type Response = Response<Body>;
     type Error = Infallible;
     type Future = Pin<Box<dyn Future<Output = Result<Response<Body>, Infallible>> + Send>>;
@@ -178,7 +166,7 @@ impl<S: Answering> Service<Request<Body>> for Relaying<S> {
 }
 
 #[tonic::async_trait]
-impl<S: Answering> Relay for Relaying<S> {
+impl<S: HttpService + Sync> Relay for Relaying<S> {
     type ForwardStream = BoxStream<'static, Result<ForwardedAnswers, Status>>;
 
     async fn forward(
@@ -213,7 +201,7 @@ struct Answers<S> {
     closed: Pin<Box<WaitForCancellationFutureOwned>>,
 }
 
-impl<S: Answering> Answers<S> {
+impl<S: HttpService + Sync> Answers<S> {
     fn take_calls(&mut self, cx: &mut Context<'_>) {
         if self.calls.is_some() && self.closed.poll_unpin(cx).is_ready() {
             self.calls = None;
@@ -224,8 +212,8 @@ impl<S: Answering> Answers<S> {
             match calls.poll_next_unpin(cx) {
                 Poll::Ready(Some(Ok(message))) => {
                     for call in message.calls {
-                        let direct = self.layer.answer_directly(self.sender.as_ref(), &call);
-                        let answer = direct.unwrap_or_else(|| {
+                        let fast_path = self.layer.try_fast_path(self.sender.as_ref(), &call);
+                        let answer = fast_path.unwrap_or_else(|| {
                             answer(self.inner.clone(), self.sender.clone(), call).boxed()
                         });
                         self.running.push(answer);
@@ -242,7 +230,7 @@ impl<S: Answering> Answers<S> {
 // What must be pinned is in boxes.
 impl<S> Unpin for Answers<S> {}
 
-impl<S: Answering> Stream for Answers<S> {
+impl<S: HttpService + Sync> Stream for Answers<S> {
     type Item = Result<ForwardedAnswers, Status>;
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
@@ -265,7 +253,7 @@ impl<S: Answering> Stream for Answers<S> {
     }
 }
 
-async fn answer<S: Answering>(
+async fn answer<S: HttpService + Sync>(
     inner: S,
     sender: Option<RelaySender>,
     call: ForwardedCall,

@@ -12,8 +12,9 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use futures::stream::{self, BoxStream};
 use futures::{FutureExt, StreamExt};
+use quorate_admin::trail_text;
+use quorate_leadership::ApiError;
 use quorate_meta::{CollectionId, RejectReason};
-use quorate_rpc::Role;
 use quorate_rpc::audit::{AuditedRequest, Auditor, RecordOutcome};
 use quorate_rpc::calls::AnsweredBy;
 use quorate_rpc::proto::quorate::admin::{InitRequest, ReloadConfigRequest};
@@ -23,11 +24,9 @@ use tokio::runtime::Handle;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::Status;
 
+use super::gate::Gate;
+use super::is_from_milvus;
 use crate::replica::host::Host;
-
-use crate::grpc::is_from_milvus;
-use quorate_coord::CoordError;
-use quorate_coord::service::trail_text;
 
 /// How long a replica waits for the leader to record its own action.
 const CALL_TIMEOUT: Duration = Duration::from_secs(2);
@@ -44,21 +43,21 @@ const PAUSE: Duration = Duration::from_millis(200);
 
 /// Who carries an action out.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Duty {
+pub(crate) enum Executor {
     /// The leader, for the cluster.
     Leader,
     /// The replica that was asked, for itself.
-    Own,
+    Receiver,
 }
 
 /// Whether there is no trail yet, because some members run an earlier release.
-fn is_early(error: &CoordError) -> bool {
-    matches!(error, CoordError::Rejected(RejectReason::IllegalState, _))
+fn is_early(error: &ApiError) -> bool {
+    matches!(error, ApiError::Rejected(RejectReason::IllegalState, _))
 }
 
 /// A recorded action that has not ended. If its caller does not wait for the end, it is recorded as broken off.
 pub(crate) struct Recorded {
-    host: Arc<Host>,
+    trail: AuditTrail,
     /// Its number in the trail, if it got there.
     number: Option<u64>,
 }
@@ -67,7 +66,7 @@ impl Recorded {
     /// Records the outcome, even if another replica leads by then.
     async fn end(mut self, outcome: String) {
         if let Some(number) = self.number.take() {
-            let telling = self.host.clone().tell_end(number, outcome);
+            let telling = self.trail.clone().tell_end(number, outcome);
             // The task continues after the timeout.
             let _ = timeout(END_WAIT, tokio::spawn(telling)).await;
         }
@@ -101,31 +100,47 @@ impl Drop for Recorded {
         if let Some(number) = self.number.take()
             && let Ok(runtime) = Handle::try_current()
         {
-            runtime.spawn(self.host.clone().tell_end(number, "interrupted".to_owned()));
+            runtime.spawn(
+                self.trail
+                    .clone()
+                    .tell_end(number, "interrupted".to_owned()),
+            );
         }
     }
 }
 
-impl Host {
+/// Records operator actions. As an [`Auditor`], it records the requests that the method table marks as audited.
+#[derive(Clone)]
+pub(crate) struct AuditTrail {
+    pub(crate) host: Arc<Host>,
+    pub(crate) gate: Arc<Gate>,
+}
+
+impl AuditTrail {
     /// Records what `who` has asked for.
     ///
     /// # Errors
     /// It could not be recorded, and must not be begun.
     pub(crate) async fn record(
-        self: &Arc<Self>,
-        duty: Duty,
+        &self,
+        executor: Executor,
         who: &str,
         what: &str,
     ) -> Result<Recorded, Status> {
-        let number = self.begin(duty, who, what).await?;
-        let host = self.clone();
-        Ok(Recorded { host, number })
+        let number = self.record_start(executor, who, what).await?;
+        let trail = self.clone();
+        Ok(Recorded { trail, number })
     }
 
-    async fn begin(&self, duty: Duty, who: &str, what: &str) -> Result<Option<u64>, Status> {
+    async fn record_start(
+        &self,
+        executor: Executor,
+        who: &str,
+        what: &str,
+    ) -> Result<Option<u64>, Status> {
         let (who, what) = (trail_text(who), trail_text(what));
         tracing::info!(who, "requested {what}");
-        if duty == Duty::Own {
+        if executor == Executor::Receiver {
             let request = RecordRequest {
                 who,
                 what,
@@ -141,17 +156,17 @@ impl Host {
                 Some,
             ));
         }
-        match self.coordinator()?.record_audit(&who, &what).await {
+        match self.host.member()?.admin().record_audit(&who, &what).await {
             Ok(number) => Ok(Some(number)),
             Err(error) if is_early(&error) => Ok(None),
-            Err(CoordError::Unknown(reason)) => Err(not_applied(Status::unavailable(format!(
+            Err(ApiError::Unknown(reason)) => Err(not_applied(Status::unavailable(format!(
                 "not started, because it could not be recorded in the audit trail: {reason}"
             )))),
             Err(error) => Err(error.to_grpc()),
         }
     }
 
-    async fn tell_end(self: Arc<Self>, number: u64, outcome: String) {
+    async fn tell_end(self, number: u64, outcome: String) {
         let request = RecordRequest {
             number,
             outcome,
@@ -162,7 +177,7 @@ impl Host {
     }
 
     /// Records that the cluster was formed, as soon as there is a trail.
-    async fn record_formed(self: Arc<Self>, who: String, what: String) {
+    async fn record_formed(self, who: String, what: String) {
         let recording = tokio::spawn(quorate_runtime::tasks::run_once("audit", async move {
             let request = RecordRequest {
                 who,
@@ -193,23 +208,30 @@ impl Host {
 
     /// Sends a record to the leader, which may be this replica.
     async fn tell_leader(&self, request: RecordRequest) -> Result<u64, Status> {
-        let coordinator = self.coordinator()?;
-        if coordinator.is_leading() {
-            return self.take_record(request).await;
+        let replica = self.host.member()?;
+        if replica.node().is_leading() {
+            return self.append_record(request).await;
         }
         let no_leader = || Status::unavailable("no leader is known");
-        let (leader, _) = coordinator.consensus().leader().ok_or_else(no_leader)?;
-        self.link_to(leader)?.record(request, CALL_TIMEOUT).await
+        let (leader, _) = replica.consensus().leader().ok_or_else(no_leader)?;
+        replica
+            .links()
+            .connected(leader)?
+            .record(request, CALL_TIMEOUT)
+            .await
     }
 
     /// Records an action or outcome of this replica or another one.
-    pub(crate) async fn take_record(&self, request: RecordRequest) -> Result<u64, Status> {
-        let coordinator = self.coordinator()?;
+    pub(crate) async fn append_record(&self, request: RecordRequest) -> Result<u64, Status> {
+        let replica = self.host.member()?;
         let recorded = if request.outcome.is_empty() {
-            coordinator.record_audit(&request.who, &request.what).await
+            replica
+                .admin()
+                .record_audit(&request.who, &request.what)
+                .await
         } else {
             let number = request.number;
-            let ended = coordinator.record_end(number, &request.outcome).await;
+            let ended = replica.admin().record_end(number, &request.outcome).await;
             ended.map(|()| number)
         };
         recorded.map_err(|error| error.to_grpc())
@@ -218,14 +240,14 @@ impl Host {
     /// The method of a request and what it is about.
     fn describe(&self, request: &AuditedRequest<'_>) -> String {
         let method = request.call.name();
-        let Ok(coordinator) = self.coordinator() else {
+        let Ok(replica) = self.host.member() else {
             return format!("{method} {}", action::about(request.message, &|_| None));
         };
         if request.message.is::<ReloadConfigRequest>() {
-            return format!("{method} on replica {}", coordinator.consensus().node_id());
+            return format!("{method} on replica {}", replica.consensus().node_id());
         }
         let name_of = |id| {
-            let state = coordinator.state();
+            let state = replica.node().state();
             match state.collection(CollectionId(id)) {
                 Some(collection) => Some(collection.name.clone()),
                 None => Some(state.index(id)?.index.as_ref()?.name.clone()),
@@ -236,36 +258,34 @@ impl Host {
     }
 }
 
-/// Records the requests that the method table marks as audited.
-pub(crate) struct AuditTrail(pub(crate) Arc<Host>);
-
 impl Auditor for AuditTrail {
     fn begin(
         &self,
         request: &AuditedRequest<'_>,
     ) -> BoxFuture<'static, Result<RecordOutcome, Status>> {
-        let host = self.0.clone();
-        let caller = host.who_am_i(request.extensions, request.headers);
-        let is_program = is_from_milvus(request.headers) || caller.role != Role::Operator.name();
+        let trail = self.clone();
+        let credentials = (request.extensions, request.headers);
+        let who = self.gate.client_name(&credentials);
+        let is_program = is_from_milvus(request.headers) || !self.gate.is_operator(&credentials);
         let is_skipped = request.call.is_routine_for_programs && is_program;
-        let what = (!is_skipped).then(|| host.describe(request));
+        let what = (!is_skipped).then(|| self.describe(request));
         // Before it, there is no log that could hold the trail.
         let is_init = request.message.is::<InitRequest>();
-        let duty = match request.call.answered_by {
-            AnsweredBy::Receiver => Duty::Own,
-            AnsweredBy::Leader | AnsweredBy::AnyReplica => Duty::Leader,
+        let executor = match request.call.answered_by {
+            AnsweredBy::Receiver => Executor::Receiver,
+            AnsweredBy::Leader | AnsweredBy::AnyReplica => Executor::Leader,
         };
         Box::pin(async move {
             let record_outcome: RecordOutcome = match what {
                 None => Box::new(|_| async {}.boxed()),
                 Some(what) if is_init => {
                     Box::new(move |response: Result<&dyn Any, &Status>| match response {
-                        Ok(_) => host.record_formed(caller.name, what).boxed(),
+                        Ok(_) => trail.record_formed(who, what).boxed(),
                         Err(_) => async {}.boxed(),
                     })
                 }
                 Some(what) => {
-                    let recorded = host.record(duty, &caller.name, &what).await?;
+                    let recorded = trail.record(executor, &who, &what).await?;
                     Box::new(|response| recorded.end(action::outcome(response)).boxed())
                 }
             };

@@ -9,17 +9,15 @@
 //!
 //! Scripts and client libraries are exempt. The replica that receives a request checks it before forwarding.
 
-use std::future::ready;
 use std::net::IpAddr;
 use std::sync::Arc;
-use std::task::{Context, Poll};
 
-use futures::future::{BoxFuture, Either, FutureExt};
+use futures::TryFutureExt;
 use http::uri::{Authority, Uri};
 use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, header};
+use quorate_rpc::middleware::{Handling, HttpService, Middleware, defer, pass, respond};
 use quorate_rpc::refusal::{is_grpc, over_http};
 use tonic::body::Body;
-use tower::{Layer, Service};
 
 use crate::console::cors;
 use crate::replica::host::Host;
@@ -136,66 +134,48 @@ fn refusal(
     })
 }
 
+/// Whether a host name is one of this replica's, by its settings or by what the members know of it.
+fn is_own_name(host: &Host, name: &str) -> bool {
+    let listed = host.replica().and_then(|own| own.listed_address());
+    let listed = listed.map(|member| [member.client_addr, member.peer_addr]);
+    let told = [host.config().client_addr(), host.config().peer_addr()];
+    let addresses = told.into_iter().chain(listed.into_iter().flatten());
+    let hosts = addresses.filter_map(|address| Some(address.rsplit_once(':')?.0.to_owned()));
+    let mut names = hosts.chain(host.config().access.hosts.iter().cloned());
+    names.any(|own| own.eq_ignore_ascii_case(name))
+}
+
 /// The layer. It goes around all others.
 #[derive(Clone)]
 pub(crate) struct BrowserLayer(pub(crate) Arc<Host>);
 
-impl<S> Layer<S> for BrowserLayer {
-    type Service = Browser<S>;
+quorate_rpc::impl_layer!(BrowserLayer);
 
-    fn layer(&self, inner: S) -> Browser<S> {
-        Browser {
-            inner,
-            host: self.0.clone(),
-        }
-    }
-}
-
-/// The service of [`BrowserLayer`].
-#[derive(Clone)]
-pub(crate) struct Browser<S> {
-    inner: S,
-    host: Arc<Host>,
-}
-
-impl<S, B> Service<http::Request<B>> for Browser<S>
-where
-    S: Service<http::Request<B>, Response = http::Response<Body>>,
-    S::Future: Send + 'static,
-    S::Error: Send + 'static,
-{
-    type Response = S::Response;
-    type Error = S::Error;
-    type Future = Either<S::Future, BoxFuture<'static, Result<S::Response, S::Error>>>;
-
-    fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), S::Error>> {
-        self.inner.poll_ready(cx)
-    }
-
-    fn call(&mut self, mut request: http::Request<B>) -> Self::Future {
+impl Middleware for BrowserLayer {
+    fn call<S: HttpService>(&self, inner: &mut S, mut request: http::Request<Body>) -> Handling<S> {
         let (method, uri, headers) = (request.method(), request.uri(), request.headers());
-        let console = self.host.console_elsewhere(uri, headers);
-        let is_own = |name: &str| self.host.is_called(name);
-        let at_once = |answer| Either::Right(ready(Ok(answer)).boxed());
+        let console = cors::console_elsewhere(uri, headers, self.0.has_client_tls(), || {
+            self.0.client_addresses()
+        });
+        let is_own = |name: &str| is_own_name(&self.0, name);
         if let Some(origin) = &console
             && *method == Method::OPTIONS
         {
-            return at_once(cors::preflight(origin.clone()));
+            return respond(cors::preflight(origin.clone()));
         }
         if let Some((code, problem)) = refusal((method, uri, headers), is_own, console.is_some()) {
-            return at_once(over_http(code, &problem));
+            return respond(over_http(code, &problem));
         }
         // It was checked here. The leader would take it for another host's.
         request.headers_mut().remove(header::ORIGIN);
-        let answering = self.inner.call(request);
-        match console {
-            None => Either::Left(answering),
-            Some(origin) => {
-                let answering =
-                    answering.map(|answer| answer.map(|answer| cors::readable(answer, origin)));
-                Either::Right(answering.boxed())
-            }
-        }
+        let Some(origin) = console else {
+            return pass(inner, request);
+        };
+        defer(
+            inner
+                .call(request)
+                .map_ok(|response| cors::readable(response, origin)),
+        )
     }
 }
 

@@ -7,7 +7,7 @@ use quorate_rpc::access::Allowed;
 use quorate_rpc::tls::OpenPort;
 use quorate_rpc::{Call, Role, call_origin};
 
-use crate::access::AccessRefusal;
+use crate::access::AccessError;
 
 const DATACOORD: &str = "/milvus.proto.data.DataCoord/";
 
@@ -16,12 +16,12 @@ pub(crate) fn of_request(extensions: &Extensions, headers: &HeaderMap) -> Option
     OpenPort::of_client(&call_origin::origin(extensions, headers)?.name)
 }
 
-/// Admits a request or rejects it, with the same result as [`Access::admit`](crate::access::Access::admit).
-pub(crate) fn admit(
+/// Admits a request or rejects it, with the same result as [`Access::authorize`](crate::access::Access::authorize).
+pub(crate) fn authorize(
     port: OpenPort,
     path: &str,
     serves_milvus: bool,
-) -> Result<Option<KeyBounds>, AccessRefusal> {
+) -> Result<Option<KeyBounds>, AccessError> {
     let call = Call::to(path);
     let allows = |role| call.open_to.admits(role);
     let problem = match port {
@@ -44,7 +44,7 @@ pub(crate) fn admit(
             "the DataCoord port accepts only the requests of Milvus's components"
         }
     };
-    Err(AccessRefusal::Denied(format!(
+    Err(AccessError::Denied(format!(
         "{problem}; send {path} to the client port"
     )))
 }
@@ -60,7 +60,7 @@ mod tests {
             .filter(|call| matches!(call.open_to, Allowed::Roles([]) | Allowed::Replicas));
         for call in restricted {
             for port in [OpenPort::DataCoord, OpenPort::Etcd] {
-                assert!(admit(port, call.path, true).is_err(), "{}", call.path);
+                assert!(authorize(port, call.path, true).is_err(), "{}", call.path);
             }
         }
     }
@@ -71,10 +71,10 @@ mod tests {
             "/milvus.proto.data.DataCoord/SaveBinlogPaths",
             "/etcdserverpb.KV/Put",
         );
-        let admits = |port, path| admit(port, path, true).is_ok();
+        let admits = |port, path| authorize(port, path, true).is_ok();
         assert!(admits(OpenPort::DataCoord, save) && !admits(OpenPort::DataCoord, put));
         assert!(admits(OpenPort::Etcd, put) && !admits(OpenPort::Etcd, save));
         assert!(!admits(OpenPort::DataCoord, "/quorate.meta.v1.Meta/Put"));
-        assert!(admit(OpenPort::DataCoord, save, false).is_err());
+        assert!(authorize(OpenPort::DataCoord, save, false).is_err());
     }
 }

@@ -34,7 +34,7 @@ pub(super) fn hosts(text: &str) -> Result<Vec<String>, String> {
 
 impl AccessConfig {
     /// The roles of certificates for data nodes, whose ports check callers, too.
-    pub(super) fn told_to_data_nodes(&self) -> String {
+    pub(super) fn roles_for_data_nodes(&self) -> String {
         match (self.enabled, self.certificates.is_empty()) {
             (false, _) => String::new(),
             // Tokens alone count then, and data nodes know none: no certificate is a writer's.

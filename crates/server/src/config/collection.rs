@@ -9,7 +9,7 @@ use super::parse::amount;
 ///
 /// # Errors
 /// Collections have no such setting, or the value can't be used.
-pub(crate) fn in_numbers(pairs: &mut [KeyValuePair]) -> Result<(), String> {
+pub(crate) fn normalize_properties(pairs: &mut [KeyValuePair]) -> Result<(), String> {
     for pair in pairs {
         let value = number(&pair.key, &pair.value)?;
         pair.value = value.to_string();

@@ -18,8 +18,10 @@ use super::{ETCD_REQUEST_BYTES_MAX, Override, variable};
 pub use flags::{Effect, FLAGS, Flag};
 use given::Given;
 
-/// The etcd release that Quorate reports to clients.
-pub const VERSION: &str = crate::etcd::VERSION;
+/// The release of etcd whose API this is. Clients check whether it has what they need: kubeadm asks for 3.5.24, and
+/// Kubernetes reads lists from its own cache with an etcd that reports the progress of watches as 3.5.13 does.
+pub const VERSION: &str = "3.5.33";
+
 /// The largest `quorate.etcd.historyAge`.
 const FOREVER: Duration = Duration::from_secs(999_999_999);
 

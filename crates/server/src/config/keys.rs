@@ -9,7 +9,7 @@ use quorate_meta::plan::property::{PROPERTIES, Property};
 
 use super::Config;
 use super::kind::describe;
-use super::parse::{Wrong, amount};
+use super::parse::{ValueError, amount};
 
 /// One setting.
 #[derive(Clone, Copy)]
@@ -42,7 +42,7 @@ enum Field {
     /// In a field of [`Config`].
     Replica {
         /// Reads a value into the field. One that is wrong changes nothing.
-        read: fn(&mut Config, &str) -> Result<(), Wrong>,
+        read: fn(&mut Config, &str) -> Result<(), ValueError>,
         /// The value; empty: there is none.
         show: fn(&Config) -> String,
         /// Copies the value of the second to the first.
@@ -126,7 +126,7 @@ impl Key {
     ///
     /// # Errors
     /// It cannot be read, or is out of range.
-    pub(super) fn read(&self, config: &mut Config, text: &str) -> Result<(), Wrong> {
+    pub(super) fn read(&self, config: &mut Config, text: &str) -> Result<(), ValueError> {
         match self.field {
             Field::Planner(property) => {
                 let value = amount(text, property.unit, &property.range)?;

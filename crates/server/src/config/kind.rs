@@ -11,9 +11,10 @@ use quorate_meta::plan::node_shortage::Needed;
 use quorate_meta::plan::property::{ANY_SHARE, ANY_SIZE, ANY_TIME, Unit};
 use quorate_objects::open::Secret;
 use quorate_rpc::access::CertificateRoles;
+use quorate_runtime::millis;
 
 use super::access::hosts;
-use super::parse::{H, MS, S, Wrong, amount, duration, millis, number, within};
+use super::parse::{H, MS, S, ValueError, amount, duration, number, within};
 
 /// What a setting can be set to, for people.
 pub(super) trait Describe {
@@ -27,7 +28,7 @@ pub(super) trait Kind<T>: Describe {
     ///
     /// # Errors
     /// It is no value of this kind, or out of range.
-    fn read(&self, text: &str) -> Result<T, Wrong>;
+    fn read(&self, text: &str) -> Result<T, ValueError>;
 
     /// A value as it may be written; empty: there is none.
     fn show(&self, value: &T) -> String;
@@ -81,10 +82,10 @@ impl Describe for Amount {
 }
 
 impl<T: Copy + TryFrom<u64> + TryInto<u64>> Kind<T> for Amount {
-    fn read(&self, text: &str) -> Result<T, Wrong> {
+    fn read(&self, text: &str) -> Result<T, ValueError> {
         let Self(unit, range) = self;
         let value = amount(text, *unit, range)?;
-        T::try_from(value).map_err(|_| Wrong::OutOfRange(unit.beyond(text.trim(), range)))
+        T::try_from(value).map_err(|_| ValueError::OutOfRange(unit.beyond(text.trim(), range)))
     }
 
     fn show(&self, value: &T) -> String {
@@ -103,7 +104,7 @@ impl Describe for Rate {
 }
 
 impl Kind<u64> for Rate {
-    fn read(&self, text: &str) -> Result<u64, Wrong> {
+    fn read(&self, text: &str) -> Result<u64, ValueError> {
         match text.trim() {
             "" => Ok(0),
             text => SIZE.read(text),
@@ -136,7 +137,7 @@ impl Describe for Time {
 }
 
 impl Kind<Duration> for Time {
-    fn read(&self, text: &str) -> Result<Duration, Wrong> {
+    fn read(&self, text: &str) -> Result<Duration, ValueError> {
         let time = duration(text, self.0)?;
         within(text, time.map(millis), Unit::Ms, &ANY_TIME)?;
         Ok(time.unwrap_or_default())
@@ -153,7 +154,7 @@ impl Kind<Duration> for Time {
 
 /// In a field that counts milliseconds.
 impl Kind<u64> for Time {
-    fn read(&self, text: &str) -> Result<u64, Wrong> {
+    fn read(&self, text: &str) -> Result<u64, ValueError> {
         Kind::<Duration>::read(self, text).map(millis)
     }
 
@@ -172,7 +173,7 @@ impl Describe for Switch {
 }
 
 impl Kind<bool> for Switch {
-    fn read(&self, text: &str) -> Result<bool, Wrong> {
+    fn read(&self, text: &str) -> Result<bool, ValueError> {
         match text.trim().to_lowercase().as_str() {
             "true" | "1" | "on" | "yes" => Ok(true),
             "false" | "0" | "off" | "no" => Ok(false),
@@ -195,7 +196,7 @@ impl<K: Describe> Describe for Maybe<K> {
 }
 
 impl<T, K: Kind<T>> Kind<Option<T>> for Maybe<K> {
-    fn read(&self, text: &str) -> Result<Option<T>, Wrong> {
+    fn read(&self, text: &str) -> Result<Option<T>, ValueError> {
         match text.trim() {
             "" => Ok(None),
             text => self.0.read(text).map(Some),
@@ -219,7 +220,7 @@ impl Describe for Lifetime {
 }
 
 impl Kind<Option<u64>> for Lifetime {
-    fn read(&self, text: &str) -> Result<Option<u64>, Wrong> {
+    fn read(&self, text: &str) -> Result<Option<u64>, ValueError> {
         let text = text.trim();
         if text.is_empty() || text.parse::<i64>().is_ok_and(|seconds| seconds <= 0) {
             return Ok(None);
@@ -243,7 +244,7 @@ impl Describe for Path {
 }
 
 impl Kind<PathBuf> for Path {
-    fn read(&self, text: &str) -> Result<PathBuf, Wrong> {
+    fn read(&self, text: &str) -> Result<PathBuf, ValueError> {
         Ok(text.into())
     }
 
@@ -262,7 +263,7 @@ impl Describe for Address {
 }
 
 impl Kind<SocketAddr> for Address {
-    fn read(&self, text: &str) -> Result<SocketAddr, Wrong> {
+    fn read(&self, text: &str) -> Result<SocketAddr, ValueError> {
         text.trim()
             .parse()
             .map_err(|_| format!("`{text}` is not an address such as 0.0.0.0:13333").into())
@@ -283,7 +284,7 @@ impl Describe for HostPort {
 }
 
 impl Kind<String> for HostPort {
-    fn read(&self, text: &str) -> Result<String, Wrong> {
+    fn read(&self, text: &str) -> Result<String, ValueError> {
         quorate_rpc::channel::check_address(text.trim()).map_err(|error| error.to_string())?;
         Ok(text.trim().to_owned())
     }
@@ -304,7 +305,7 @@ impl<K: Describe> Describe for List<K> {
 
 impl<T: Ord, K: Kind<T>> Kind<Vec<T>> for List<K> {
     /// Returns the values sorted, because their order has no meaning.
-    fn read(&self, text: &str) -> Result<Vec<T>, Wrong> {
+    fn read(&self, text: &str) -> Result<Vec<T>, ValueError> {
         let items = text
             .split(',')
             .map(str::trim)
@@ -334,7 +335,7 @@ impl Describe for Text {
 }
 
 impl Kind<String> for Text {
-    fn read(&self, text: &str) -> Result<String, Wrong> {
+    fn read(&self, text: &str) -> Result<String, ValueError> {
         Ok(text.trim().to_owned())
     }
 
@@ -344,7 +345,7 @@ impl Kind<String> for Text {
 }
 
 impl Kind<Secret> for Text {
-    fn read(&self, text: &str) -> Result<Secret, Wrong> {
+    fn read(&self, text: &str) -> Result<Secret, ValueError> {
         Ok(Secret::new(text.trim()))
     }
 
@@ -366,7 +367,7 @@ impl Describe for Hosts {
 }
 
 impl Kind<Vec<String>> for Hosts {
-    fn read(&self, text: &str) -> Result<Vec<String>, Wrong> {
+    fn read(&self, text: &str) -> Result<Vec<String>, ValueError> {
         Ok(hosts(text)?)
     }
 
@@ -385,7 +386,7 @@ impl Describe for Roles {
 }
 
 impl Kind<CertificateRoles> for Roles {
-    fn read(&self, text: &str) -> Result<CertificateRoles, Wrong> {
+    fn read(&self, text: &str) -> Result<CertificateRoles, ValueError> {
         Ok(text.parse::<CertificateRoles>()?)
     }
 
@@ -407,7 +408,7 @@ impl Describe for Quotas {
 }
 
 impl Kind<BTreeMap<String, u64>> for Quotas {
-    fn read(&self, text: &str) -> Result<BTreeMap<String, u64>, Wrong> {
+    fn read(&self, text: &str) -> Result<BTreeMap<String, u64>, ValueError> {
         let mut quotas = BTreeMap::new();
         for item in text
             .split(',')
@@ -432,7 +433,7 @@ impl Kind<BTreeMap<String, u64>> for Quotas {
                 "there are {} quotas, and at most {QUOTAS_MAX} are allowed",
                 quotas.len()
             );
-            return Err(Wrong::OutOfRange(problem));
+            return Err(ValueError::OutOfRange(problem));
         }
         Ok(quotas)
     }
@@ -456,7 +457,7 @@ impl Describe for NeededNodes {
 }
 
 impl Kind<Needed> for NeededNodes {
-    fn read(&self, text: &str) -> Result<Needed, Wrong> {
+    fn read(&self, text: &str) -> Result<Needed, ValueError> {
         match (text.trim(), number(text)) {
             ("half", _) => Ok(Needed::Half),
             (_, Ok(_)) => count(0..=MANY).read(text).map(Needed::Count),

@@ -5,26 +5,27 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use quorate_meta::plan::property::Unit;
+use quorate_runtime::millis;
 
 /// From here on `f64` may have rounded a whole number.
 const EXACT_MAX: f64 = (1_u64 << 53) as f64;
 
 /// Why a value cannot be used.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Wrong {
+pub(super) enum ValueError {
     /// It is no value of the right kind.
     Unreadable(String),
     /// It is a value of the right kind, and too small or too large.
     OutOfRange(String),
 }
 
-impl From<String> for Wrong {
+impl From<String> for ValueError {
     fn from(problem: String) -> Self {
         Self::Unreadable(problem)
     }
 }
 
-impl fmt::Display for Wrong {
+impl fmt::Display for ValueError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (Self::Unreadable(problem) | Self::OutOfRange(problem)) = self;
         f.write_str(problem)
@@ -35,7 +36,11 @@ impl fmt::Display for Wrong {
 pub(super) type Parsed<T> = Result<Option<T>, String>;
 
 /// Parses a value in this unit, and checks its range. A bare number for a time is in seconds.
-pub(super) fn amount(text: &str, unit: Unit, range: &RangeInclusive<u64>) -> Result<u64, Wrong> {
+pub(super) fn amount(
+    text: &str,
+    unit: Unit,
+    range: &RangeInclusive<u64>,
+) -> Result<u64, ValueError> {
     let value = match unit {
         Unit::Count => number(text),
         Unit::Bytes => bytes(text),
@@ -46,7 +51,7 @@ pub(super) fn amount(text: &str, unit: Unit, range: &RangeInclusive<u64>) -> Res
     };
     within(text, value?, unit, range).map_err(|wrong| match unit {
         // No release took such a proportion, so no file that works has one.
-        Unit::Permille => Wrong::Unreadable(wrong.to_string()),
+        Unit::Permille => ValueError::Unreadable(wrong.to_string()),
         _ => wrong,
     })
 }
@@ -57,9 +62,9 @@ pub(super) fn within(
     value: Option<u64>,
     unit: Unit,
     range: &RangeInclusive<u64>,
-) -> Result<u64, Wrong> {
-    let value = value.ok_or_else(|| Wrong::OutOfRange(unit.beyond(text.trim(), range)))?;
-    unit.check(value, range).map_err(Wrong::OutOfRange)?;
+) -> Result<u64, ValueError> {
+    let value = value.ok_or_else(|| ValueError::OutOfRange(unit.beyond(text.trim(), range)))?;
+    unit.check(value, range).map_err(ValueError::OutOfRange)?;
     Ok(value)
 }
 
@@ -118,11 +123,6 @@ pub(super) fn duration(text: &str, bare: Duration) -> Parsed<Duration> {
         )),
         Some(duration) => Ok(duration.filter(|_| !is_negative)),
     }
-}
-
-/// Whole milliseconds.
-pub(super) fn millis(duration: Duration) -> u64 {
-    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
 /// Whole seconds. As in Milvus, 0 and -1 mean for ever.

@@ -11,7 +11,7 @@ use crate::config::Config;
 ///
 /// This creates nothing, and contacts no server.
 pub fn missing(config: &Config) -> Vec<String> {
-    let folder = config.missing_folder().map(str::to_owned);
+    let folder = config.missing_directory().map(str::to_owned);
     let security = PortSecurity::read(config)
         .err()
         .map(|error| error.to_string());

@@ -2,15 +2,15 @@
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
-use std::fmt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use quorate_objects::open::without_login;
 
 use super::Config;
+use super::error::{ConfigError, Origin};
 use super::keys::{KEYS, Key, milvus_keys};
 use super::milvus;
-use super::parse::Wrong;
+use super::parse::ValueError;
 use super::variables::{self, Variable, variable};
 use super::yaml::{self, Entry};
 
@@ -18,126 +18,6 @@ use super::yaml::{self, Entry};
 const NAMED_MAX: usize = 8;
 /// Minimum similarity of a suggested name.
 const LIKENESS_MIN: f64 = 0.6;
-
-/// Settings that cannot be used.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum ConfigError {
-    /// The file can't be read.
-    #[error("cannot read configuration file {path}: {problem}")]
-    Unreadable {
-        /// The file.
-        path: PathBuf,
-        /// Why.
-        problem: String,
-    },
-    /// The file is not YAML.
-    #[error("configuration file {path} is not valid YAML: {problem}")]
-    Malformed {
-        /// The file.
-        path: PathBuf,
-        /// Where and why.
-        problem: String,
-    },
-    /// No such key.
-    #[error("{origin}: unknown key {key}{}", hint(.nearest))]
-    UnknownKey {
-        /// Where it was set.
-        origin: Origin,
-        /// The key.
-        key: String,
-        /// The known key with the most similar name.
-        nearest: Option<&'static str>,
-    },
-    /// A key of Milvus that was set on purpose and would do nothing.
-    #[error(
-        "{origin}: {key} is a Milvus setting that has no effect in Quorate ({meaning}); remove it"
-    )]
-    NotOurs {
-        /// Where it was set.
-        origin: Origin,
-        /// The key.
-        key: String,
-        /// What it does in Milvus.
-        meaning: &'static str,
-    },
-    /// A bad value.
-    #[error("{origin}: {key}: {problem}")]
-    BadValue {
-        /// Where it was set.
-        origin: Origin,
-        /// The key.
-        key: String,
-        /// What is wrong.
-        problem: String,
-    },
-    /// A value that is too small or too large. A replica starts without it.
-    #[error("{origin}: {key}: {problem}")]
-    OutOfRange {
-        /// Where it was set.
-        origin: Origin,
-        /// The key.
-        key: String,
-        /// The range.
-        problem: String,
-    },
-    /// Settings that do not fit together.
-    #[error("configuration: {0}")]
-    Inconsistent(String),
-}
-
-impl ConfigError {
-    /// Whether a replica starts despite this error. An earlier release may have accepted the value, and an upgrade must not
-    /// stop a cluster.
-    pub fn is_tolerated(&self) -> bool {
-        matches!(self, Self::OutOfRange { .. })
-    }
-
-    fn into_tolerated(self) -> Self {
-        match self {
-            Self::BadValue {
-                origin,
-                key,
-                problem,
-            } => Self::OutOfRange {
-                origin,
-                key,
-                problem,
-            },
-            other => other,
-        }
-    }
-}
-
-fn hint(nearest: &Option<&'static str>) -> String {
-    match nearest {
-        Some(nearest) => format!("; did you mean {nearest}?"),
-        None => "; quorate config show lists all keys".to_owned(),
-    }
-}
-
-/// Where the value of a setting comes from.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Origin {
-    /// The default value.
-    Default,
-    /// In the file, at this line.
-    File(PathBuf, u64),
-    /// In this variable.
-    Variable(String),
-    /// On the command line, behind this flag.
-    Flag(&'static str),
-}
-
-impl fmt::Display for Origin {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Default => f.write_str("default"),
-            Self::File(path, line) => write!(f, "{}:{line}", path.display()),
-            Self::Variable(name) => f.write_str(name),
-            Self::Flag(flag) => f.write_str(flag),
-        }
-    }
-}
 
 /// A setting given on the command line.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -201,7 +81,10 @@ pub fn load<V: Into<OsString>>(
     let (tolerated, problems): (Vec<_>, Vec<_>) =
         problems.into_iter().partition(ConfigError::is_tolerated);
     loaded.tolerated = tolerated;
-    match (problems.into_iter().next(), loaded.config.missing_folder()) {
+    match (
+        problems.into_iter().next(),
+        loaded.config.missing_directory(),
+    ) {
         (Some(problem), _) => Err(problem),
         (None, Some(problem)) => Err(ConfigError::Inconsistent(problem.to_owned())),
         (None, None) => Ok(loaded),
@@ -356,12 +239,12 @@ impl Loaded {
         };
         let key = key.name.to_owned();
         Err(match wrong {
-            Wrong::Unreadable(problem) => ConfigError::BadValue {
+            ValueError::Unreadable(problem) => ConfigError::BadValue {
                 origin,
                 key,
                 problem,
             },
-            Wrong::OutOfRange(problem) => ConfigError::OutOfRange {
+            ValueError::OutOfRange(problem) => ConfigError::OutOfRange {
                 origin,
                 key,
                 problem,

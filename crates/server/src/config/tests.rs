@@ -280,7 +280,8 @@ fn what_is_out_of_range_for_a_collection_is_so_in_a_file() {
             key: name.to_owned(),
             value: below.clone(),
         };
-        let of_collection = collection::in_numbers(std::slice::from_mut(&mut pair)).unwrap_err();
+        let of_collection =
+            collection::normalize_properties(std::slice::from_mut(&mut pair)).unwrap_err();
         let (_, problems) = read_yaml(&format!("{name}: {below}\n"));
         let [problem] = &problems[..] else {
             panic!("{name}: {below}: {problems:?}");

@@ -13,7 +13,7 @@ use quorate_rpc::tls::{Caller, OpenPort};
 use tokio::time::sleep;
 use tonic::{Request, Response, Status};
 
-use crate::grpc::{Answer, Services};
+use super::{EtcdServices, GrpcResult};
 use crate::metrics;
 
 /// How long a caller with a wrong password waits for its answer. A secret has 256 random bits, so this is not what keeps
@@ -24,21 +24,21 @@ const WRONG_PASSWORD_DELAY: Duration = Duration::from_millis(250);
 const AUTH_REVISION: u64 = 1;
 
 #[tonic::async_trait]
-impl Auth for Services {
+impl Auth for EtcdServices {
     async fn authenticate(
         &self,
         request: Request<api::AuthenticateRequest>,
-    ) -> Answer<api::AuthenticateResponse> {
+    ) -> GrpcResult<api::AuthenticateResponse> {
         let has_roles = self.has_roles(&request);
         let api::AuthenticateRequest { name, password } = request.into_inner();
-        if !self.host.is_password(&name, &password) {
+        if !self.gate.is_valid_password(&name, &password) {
             if !has_roles {
                 // Client libraries go on without a token then.
                 let text = "etcdserver: authentication is not enabled";
                 return Err(Status::failed_precondition(text));
             }
             sleep(WRONG_PASSWORD_DELAY).await;
-            if !self.host.is_password(&name, &password) {
+            if !self.gate.is_valid_password(&name, &password) {
                 return Err(self.unknown_user());
             }
         }
@@ -50,7 +50,7 @@ impl Auth for Services {
     async fn auth_status(
         &self,
         request: Request<api::AuthStatusRequest>,
-    ) -> Answer<api::AuthStatusResponse> {
+    ) -> GrpcResult<api::AuthStatusResponse> {
         Ok(Response::new(api::AuthStatusResponse {
             header: Some(self.header()?),
             enabled: self.has_roles(&request),
@@ -59,7 +59,7 @@ impl Auth for Services {
     }
 }
 
-impl Services {
+impl EtcdServices {
     /// Whether roles apply on the port at which a request arrived.
     fn has_roles<T>(&self, request: &Request<T>) -> bool {
         let caller = request.extensions().get::<Caller>();
@@ -73,7 +73,7 @@ impl Services {
             let text = "this replica is still catching up and may not know the user yet; try another replica";
             return not_applied(Status::unavailable(text));
         }
-        metrics::CALLERS_REFUSED.with(["unknown"]).increment(1);
+        metrics::CLIENTS_REJECTED.with(["unknown"]).increment(1);
         let text = "etcdserver: authentication failed, invalid user ID or password";
         Status::invalid_argument(text)
     }

@@ -112,8 +112,8 @@ impl Candidacy {
     /// Waits until nobody is before the candidate. Returns the store's revision then.
     async fn wait(&self, candidate: &Candidate) -> Result<i64, Status> {
         let told = |error: EtcdError| error.to_grpc();
-        let coordinator = self.host.coordinator()?;
-        if coordinator
+        let replica = self.host.member()?;
+        if replica
             .etcd()
             .wait_turn(candidate, self.share.clone())
             .await
@@ -122,8 +122,8 @@ impl Candidacy {
             return Ok(candidate.claimed);
         }
         // The lease may have ended elsewhere.
-        self.host.catch_up().await?;
-        let own = coordinator.etcd().range(candidate.own_key()).await;
+        self.host.member()?.catch_up().await?;
+        let own = replica.etcd().range(candidate.own_key()).await;
         let own = own.map_err(told)?;
         if !candidate.is_there(&own.kvs) {
             return Err(Status::unknown(self.lost));
@@ -151,7 +151,7 @@ impl Candidacy {
                 create_revision: candidate.created,
                 mod_revision: candidate.claimed,
             };
-            self.host.ask_leader(&request).await
+            self.host.member()?.send_to_leader(&request).await
         };
         let withdrawn = if self.host.is_stopping() {
             let withdrawn = timeout(PARTING, withdraw).await;

@@ -5,10 +5,11 @@ use quorate_meta::pb::MemberAttributes;
 use quorate_rpc::proto::etcd::cluster_server::Cluster;
 use tonic::{Request, Response, Status};
 
-use super::kv::unserved;
-use crate::grpc::{Answer, Services};
+use super::kv::unsupported;
+use super::{EtcdServices, GrpcResult};
+use crate::membership::attributes::attributes_of;
 
-impl Services {
+impl EtcdServices {
     /// All members, also those that are down.
     fn members(&self) -> Result<Vec<api::Member>, Status> {
         let scheme = if self.host.config().peer_insecure {
@@ -16,10 +17,10 @@ impl Services {
         } else {
             "https"
         };
-        let members = self.host.coordinator()?.consensus().status().members;
+        let members = self.host.member()?.consensus().status().members;
         let members = members.into_iter().map(|(id, member, is_voter)| {
             let MemberAttributes { name, etcd_url, .. } =
-                self.host.attributes_of(id).unwrap_or_default();
+                attributes_of(&self.host, id).unwrap_or_default();
             api::Member {
                 id: id.0,
                 name: if name.is_empty() {
@@ -40,34 +41,34 @@ impl Services {
 }
 
 #[tonic::async_trait]
-impl Cluster for Services {
+impl Cluster for EtcdServices {
     async fn member_add(
         &self,
         _: Request<api::MemberAddRequest>,
-    ) -> Answer<api::MemberAddResponse> {
-        unserved("use `quorate member add` to add a replica")
+    ) -> GrpcResult<api::MemberAddResponse> {
+        unsupported("use `quorate member add` to add a replica")
     }
 
     async fn member_remove(
         &self,
         _: Request<api::MemberRemoveRequest>,
-    ) -> Answer<api::MemberRemoveResponse> {
-        unserved("use `quorate member remove` to remove a replica")
+    ) -> GrpcResult<api::MemberRemoveResponse> {
+        unsupported("use `quorate member remove` to remove a replica")
     }
 
     async fn member_update(
         &self,
         _: Request<api::MemberUpdateRequest>,
-    ) -> Answer<api::MemberUpdateResponse> {
-        unserved("use `quorate member update` to change a member's addresses")
+    ) -> GrpcResult<api::MemberUpdateResponse> {
+        unsupported("use `quorate member update` to change a member's addresses")
     }
 
     async fn member_list(
         &self,
         request: Request<api::MemberListRequest>,
-    ) -> Answer<api::MemberListResponse> {
+    ) -> GrpcResult<api::MemberListResponse> {
         if request.get_ref().linearizable {
-            self.host.catch_up().await?;
+            self.host.member()?.catch_up().await?;
         }
         Ok(Response::new(api::MemberListResponse {
             header: Some(self.header()?),
@@ -78,7 +79,7 @@ impl Cluster for Services {
     async fn member_promote(
         &self,
         _: Request<api::MemberPromoteRequest>,
-    ) -> Answer<api::MemberPromoteResponse> {
-        unserved("use `quorate member promote` to promote a learner")
+    ) -> GrpcResult<api::MemberPromoteResponse> {
+        unsupported("use `quorate member promote` to promote a learner")
     }
 }

@@ -19,10 +19,11 @@ use quorate_rpc::proto::etcd::election::{
 };
 use tonic::{Request, Response, Status};
 
+use super::GrpcResult;
+use super::candidacy::Candidacy;
 use super::kv::watch_share;
-use super::lock::{LockServices, uncoded};
-use crate::etcd::Candidacy;
-use crate::grpc::Answer;
+use super::lock::{LockServices, without_code};
+use super::response_header;
 use crate::replica::host::Host;
 
 /// The refusal of a key that is not that of who is elected.
@@ -35,16 +36,16 @@ fn no_key() -> Status {
 impl LockServices {
     /// Carries out a transaction as the leader.
     async fn txn(&self, txn: TxnRequest) -> Result<TxnResponse, Status> {
-        let coordinator = self.services.host.coordinator()?;
-        let answer = coordinator.etcd().txn("", txn).await;
-        let answer = self.services.answered(answer).map_err(uncoded)?;
+        let replica = self.services.host.member()?;
+        let answer = replica.etcd().txn("", txn).await;
+        let answer = self.services.with_header(answer).map_err(without_code)?;
         Ok(answer.into_inner())
     }
 }
 
 #[tonic::async_trait]
 impl Election for LockServices {
-    async fn campaign(&self, request: Request<CampaignRequest>) -> Answer<CampaignResponse> {
+    async fn campaign(&self, request: Request<CampaignRequest>) -> GrpcResult<CampaignResponse> {
         self.services.check_keys(&request)?;
         let (changes, share) = (self.changes.of(&request), watch_share(&request));
         let CampaignRequest { name, lease, value } = request.into_inner();
@@ -57,11 +58,14 @@ impl Election for LockServices {
             value,
             lost: NOT_ELECTED,
         };
-        let turn = candidacy.turn().await.map_err(uncoded)?;
+        let turn = candidacy.turn().await.map_err(without_code)?;
         let candidate = turn.candidate;
         Ok(Response::new(CampaignResponse {
             // Unlike for a lock, this is from before the wait.
-            header: Some(self.services.host.etcd_header(candidate.claimed)),
+            header: Some(response_header(
+                self.services.host.member()?,
+                candidate.claimed,
+            )),
             leader: Some(LeaderKey {
                 name,
                 key: candidate.key,
@@ -71,7 +75,7 @@ impl Election for LockServices {
         }))
     }
 
-    async fn proclaim(&self, request: Request<ProclaimRequest>) -> Answer<ProclaimResponse> {
+    async fn proclaim(&self, request: Request<ProclaimRequest>) -> GrpcResult<ProclaimResponse> {
         self.services.check_keys(&request)?;
         let ProclaimRequest { leader, value } = request.into_inner();
         let LeaderKey {
@@ -85,10 +89,10 @@ impl Election for LockServices {
         Ok(Response::new(ProclaimResponse { header }))
     }
 
-    async fn leader(&self, request: Request<LeaderRequest>) -> Answer<LeaderResponse> {
+    async fn leader(&self, request: Request<LeaderRequest>) -> GrpcResult<LeaderResponse> {
         self.services.check_keys(&request)?;
         let host = &self.services.host;
-        host.catch_up().await?;
+        host.member()?.catch_up().await?;
         let (header, elected) = elected(host, &request.into_inner().name).await?;
         let kv = elected.ok_or_else(|| Status::unknown("election: no leader"))?;
         Ok(Response::new(LeaderResponse {
@@ -99,11 +103,11 @@ impl Election for LockServices {
 
     type ObserveStream = BoxStream<'static, Result<LeaderResponse, Status>>;
 
-    async fn observe(&self, request: Request<LeaderRequest>) -> Answer<Self::ObserveStream> {
-        let bounds = self.services.bounds_of(&request)?;
+    async fn observe(&self, request: Request<LeaderRequest>) -> GrpcResult<Self::ObserveStream> {
+        let bounds = self.services.gate.key_bounds(&request)?;
         self.services.check_within(&bounds, request.get_ref())?;
         let share = watch_share(&request);
-        let client = self.services.client_of(&request);
+        let client = self.services.gate.client_name(&request);
         let name = request.into_inner().name;
         let (key, range_end) = candidates(&name);
         let create = WatchCreateRequest {
@@ -118,7 +122,7 @@ impl Election for LockServices {
         let observation = Observation {
             host: self.services.host.clone(),
             name,
-            watch: self.services.watched(create, bounds, share, client)?,
+            watch: self.services.open_watch(create, bounds, share, client)?,
             observer: Observer::default(),
             untold: VecDeque::new(),
         };
@@ -129,7 +133,7 @@ impl Election for LockServices {
         Ok(Response::new(told.boxed()))
     }
 
-    async fn resign(&self, request: Request<ResignRequest>) -> Answer<ResignResponse> {
+    async fn resign(&self, request: Request<ResignRequest>) -> GrpcResult<ResignResponse> {
         self.services.check_keys(&request)?;
         let leader = request.into_inner().leader.ok_or_else(no_key)?;
         let header = self.txn(resign(leader.key, leader.rev)).await?.header;
@@ -139,14 +143,13 @@ impl Election for LockServices {
 
 /// Who is elected as this replica has it, with the header for the answer.
 async fn elected(host: &Host, name: &[u8]) -> Result<(ResponseHeader, Option<KeyValue>), Status> {
-    let found = host
-        .coordinator()?
-        .etcd()
-        .range(first_candidate(name))
-        .await;
-    let found = found.map_err(|error| uncoded(error.to_grpc()))?;
+    let found = host.member()?.etcd().range(first_candidate(name)).await;
+    let found = found.map_err(|error| without_code(error.to_grpc()))?;
     let revision = found.header.map_or(0, |header| header.revision);
-    Ok((host.etcd_header(revision), found.kvs.into_iter().next()))
+    Ok((
+        response_header(host.member()?, revision),
+        found.kvs.into_iter().next(),
+    ))
 }
 
 /// Tells one caller who is elected, from a watch on all candidates.

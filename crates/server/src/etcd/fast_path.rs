@@ -1,10 +1,11 @@
-//! The fast path for small requests. One task handles all that arrive in the same turn, on any connection: reads share
-//! one `ReadIndex` request, writes are forwarded or proposed together, and responses are written together.
+//! The fast path for small KV requests, which bypasses the ports' layers. One task handles a batch of requests from all
+//! connections: reads share one ReadIndex request, writes are forwarded or proposed together, and responses are written
+//! together. The leader also uses it for the writes that followers forward.
 //!
-//! Invariant: a request takes the fast path only if every layer of the port would admit it. Any other request takes the
-//! regular path, as does one that found no leader, so each rejection is implemented in one place.
+//! Invariant: [`EtcdFastPath::accept`] takes a request only if every layer would pass it on unchanged. Any other request
+//! takes the regular path, as does one that finds no leader, so each rejection is implemented in one place.
 
-pub(crate) mod request;
+mod request;
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -13,33 +14,33 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
-use http::{Extensions, HeaderMap, HeaderName, Method, Request};
+use http::{Extensions, HeaderMap, HeaderName, Method};
 use quorate_etcd::KeyBounds;
 use quorate_rpc::budget::header_bytes;
 use quorate_rpc::etcd::{ErrorMapper, is_no_leader};
 use quorate_rpc::forward::{LeaderLocation, Leadership};
-use quorate_rpc::port::{Express, ExpressFor, WholeRequest, whole_answer};
+use quorate_rpc::port::{FastPath, FastPathFactory, FastRequest, fast_response};
 use quorate_rpc::refusal::is_grpc;
 use quorate_rpc::tls::Caller;
-use quorate_rpc::{CallBudget, DirectCall, DirectCalls, ForwardLayer, SmallShare, headers};
+use quorate_rpc::{CallBudget, FastShare, ForwardLayer, RelayFastPath, RelayedRequest, headers};
 use tokio::sync::{Mutex, mpsc};
 use tokio::task::yield_now;
-use tonic::Status;
+use tonic::{Code, Status};
 
-use super::fast_path::request::SmallCall;
+use super::EtcdServices;
 use super::token_header::move_token;
 use crate::access::Credentials;
 use crate::access::browser::is_browser;
-use crate::grpc::Services;
-use crate::replica::host::Host;
+use crate::metrics::requests::RequestTimer;
+use request::KvRequest;
 
-/// Small calls that wait for their turn. Further ones take the usual way.
-const WAITING_MAX: usize = 16_384;
-/// Keys that are read before others have a turn.
+/// The length of the queue. When it is full, requests take the regular path.
+const QUEUED_MAX: usize = 16_384;
+/// How many reads run before the task yields.
 const READS_MAX: usize = 32;
-/// A longer answer to a read takes the usual way, which hands it over piece by piece. Its caller may be slow.
-const WHOLE_BYTES_MAX: usize = 256 << 10;
-/// Headers that do not change how a small call is answered. One with any other takes the usual way.
+/// A read with a larger response takes the regular path, which streams it to a client that may be slow.
+const RESPONSE_BYTES_MAX: usize = 256 << 10;
+/// Headers that do not affect the response. A request with any other header takes the regular path.
 const PLAIN: [&str; 14] = [
     "content-type",
     "te",
@@ -49,134 +50,143 @@ const PLAIN: [&str; 14] = [
     "grpc-timeout",
     "authorization",
     "token",
-    // Its caller wants no answer without a leader, and there is one.
+    // It requires a leader, and so does the fast path.
     "hasleader",
-    // etcd counts its clients by this.
+    // etcd uses it only for a metric.
     "client-api-version",
-    // Only of browsers it is asked where they sent a request to.
+    // It is checked only for browsers, which never take the fast path.
     "host",
     "traceparent",
     "tracestate",
     "baggage",
 ];
-/// The same for calls that another replica forwards.
-const OF_FORWARDING: [&str; 2] = [headers::FORWARDED, headers::CALLER];
+/// The headers that a follower adds when it forwards a request.
+const FORWARDING: [&str; 2] = [headers::FORWARDED, headers::CALLER];
 
-/// Whether a call with these headers is answered like one without them.
 fn has_plain_headers(headers: &HeaderMap) -> bool {
     let mut names = headers.keys().map(HeaderName::as_str);
     names.all(|name| PLAIN.contains(&name)) && !is_browser(headers)
 }
 
-/// The small calls of a port.
-pub(crate) struct SmallCalls {
-    host: Arc<Host>,
-    services: Services,
+/// A replica's fast path.
+pub(crate) struct EtcdFastPath {
+    services: EtcdServices,
     forward: ForwardLayer,
     budget: CallBudget,
     errors: ErrorMapper,
-    queue: mpsc::Sender<Waiting>,
-    waiting: Mutex<mpsc::Receiver<Waiting>>,
+    queue: mpsc::Sender<Queued>,
+    queued: Mutex<mpsc::Receiver<Queued>>,
 }
 
-/// A call that waits for its answer.
-struct Waiting {
-    small: SmallCall,
-    /// The keys that its caller may use, where roles are on.
+/// A decoded and authorized request.
+struct Accepted {
+    request: KvRequest,
+    /// The keys that the client may use, if roles are enabled.
     keys: Option<KeyBounds>,
-    caller: Arc<Caller>,
-    share: SmallShare,
-    call: WholeRequest,
 }
 
-impl SmallCalls {
-    /// Those of a replica, with what the port's other calls have.
+/// An accepted request from a client's own connection.
+struct Queued {
+    accepted: Accepted,
+    exchange: Exchange,
+}
+
+/// What it takes to respond to a client.
+struct Exchange {
+    http: FastRequest,
+    caller: Arc<Caller>,
+    share: FastShare,
+    timer: RequestTimer,
+}
+
+impl Exchange {
+    /// Passes the request to the regular path, which also records its metrics.
+    fn take_regular_path(self) {
+        self.timer.finish(None);
+        self.http.reply.pass_on(self.http.request);
+    }
+}
+
+impl EtcdFastPath {
+    /// `forward`, `budget` and `errors` must be those of the regular path.
     pub(crate) fn new(
-        host: Arc<Host>,
-        services: Services,
+        services: EtcdServices,
         forward: ForwardLayer,
         budget: CallBudget,
         errors: ErrorMapper,
     ) -> Arc<Self> {
-        let (queue, waiting) = mpsc::channel(WAITING_MAX);
+        let (queue, queued) = mpsc::channel(QUEUED_MAX);
         Arc::new(Self {
-            host,
             services,
             forward,
             budget,
             errors,
             queue,
-            waiting: Mutex::new(waiting),
+            queued: Mutex::new(queued),
         })
     }
 
-    /// Takes small calls out of what arrives at the port.
-    pub(crate) fn express(self: &Arc<Self>) -> ExpressFor {
-        let calls = self.clone();
-        Arc::new(move |caller: &Caller| -> Box<dyn Express> {
-            let (calls, caller) = (calls.clone(), Arc::new(caller.clone()));
-            Box::new(OfCaller { calls, caller })
+    /// Decides whether a request with plain headers takes the fast path, from a client or from a follower.
+    fn accept(&self, path: &str, body: &Bytes, sender: &impl Credentials) -> Option<Accepted> {
+        let request = KvRequest::read(path, body)?;
+        let is_suitable = match self.services.host.leader() {
+            LeaderLocation::Here => !self.services.has_large_response(&request),
+            LeaderLocation::There(_) => true,
+            LeaderLocation::Unknown => false,
+        };
+        if !is_suitable {
+            return None;
+        }
+        let keys = self.services.gate.authorize(path, sender).ok()?.keys();
+        Some(Accepted { request, keys })
+    }
+
+    /// Offers the fast path to each connection of the etcd port.
+    pub(crate) fn factory(self: &Arc<Self>) -> FastPathFactory {
+        let path = self.clone();
+        Arc::new(move |caller: &Caller| -> Box<dyn FastPath> {
+            let (path, caller) = (path.clone(), Arc::new(caller.clone()));
+            Box::new(Connection { path, caller })
         })
     }
 
-    /// Answers the calls that are taken. Never returns.
-    pub(crate) async fn answer(self: &Arc<Self>) -> Infallible {
-        let mut waiting = self.waiting.lock().await;
+    /// Serves the queued requests.
+    pub(crate) async fn run(&self) -> Infallible {
+        let mut queued = self.queued.lock().await;
         let mut running = FuturesUnordered::new();
-        let mut turn = Vec::new();
+        let mut batch = Vec::new();
         loop {
             tokio::select! {
-                _ = waiting.recv_many(&mut turn, WAITING_MAX) => {
-                    // Calls that have already arrived join them.
+                _ = queued.recv_many(&mut batch, QUEUED_MAX) => {
+                    // Requests that have already arrived on other connections join the batch.
                     yield_now().await;
-                    while let Ok(call) = waiting.try_recv() {
-                        turn.push(call);
+                    batch.extend(std::iter::from_fn(|| queued.try_recv().ok()));
+                    let mut reads = Vec::new();
+                    for request in batch.drain(..) {
+                        match request.accepted.request.only_reads() {
+                            true => reads.push(request),
+                            false => running.push(self.write(request).boxed()),
+                        }
                     }
-                    self.begin(&mut turn, &running);
+                    if !reads.is_empty() {
+                        running.push(self.read(reads).boxed());
+                    }
                 }
                 Some(()) = running.next(), if !running.is_empty() => {}
             }
         }
     }
 
-    fn begin(
-        self: &Arc<Self>,
-        turn: &mut Vec<Waiting>,
-        running: &FuturesUnordered<BoxFuture<'static, ()>>,
-    ) {
-        let mut reads = Vec::new();
-        for call in turn.drain(..) {
-            match call.small.only_reads() {
-                true => reads.push(call),
-                false => running.push(self.clone().change(call).boxed()),
-            }
-        }
-        if !reads.is_empty() {
-            running.push(self.clone().read(reads).boxed());
-        }
-    }
-
-    /// Answers all reads of a turn.
-    async fn read(self: Arc<Self>, reads: Vec<Waiting>) {
-        let caught_up = self.host.catch_up().await;
-        for (nth, waiting) in (1..).zip(reads) {
-            let Waiting {
-                small,
-                keys,
-                share,
-                call,
-                ..
-            } = waiting;
-            let found = match &caught_up {
-                Ok(()) => self.services.answer_small(small, keys).await,
-                Err(refusal) => Err(refusal.clone()),
+    async fn read(&self, reads: Vec<Queued>) {
+        let caught_up = async { self.services.host.member()?.catch_up().await }.await;
+        for (nth, Queued { accepted, exchange }) in (1..).zip(reads) {
+            let result = match &caught_up {
+                Ok(()) => self.services.execute(accepted.request, accepted.keys).await,
+                Err(error) => Err(error.clone()),
             };
-            let is_long = found
-                .as_ref()
-                .is_ok_and(|message| message.len() > WHOLE_BYTES_MAX);
-            match is_long {
-                true => call.reply.pass_on(call.request),
-                false => self.send(call, &share, found, true),
+            match result {
+                Ok(message) if message.len() > RESPONSE_BYTES_MAX => exchange.take_regular_path(),
+                result => self.respond(exchange, result, true),
             }
             if nth % READS_MAX == 0 {
                 yield_now().await;
@@ -184,156 +194,125 @@ impl SmallCalls {
         }
     }
 
-    /// Has a change made by whoever leads.
-    async fn change(self: Arc<Self>, waiting: Waiting) {
-        let Waiting {
-            small,
-            keys,
-            caller,
-            share,
-            call,
-        } = waiting;
-        let made = match self.host.leader() {
-            LeaderLocation::Here if self.services.has_large_response(&small) => {
-                return call.reply.pass_on(call.request);
-            }
+    async fn write(&self, Queued { accepted, exchange }: Queued) {
+        let (caller, http) = (&*exchange.caller, &exchange.http.request);
+        let result = match self.services.host.leader() {
             LeaderLocation::Here => {
-                let sent = Sent {
-                    caller: &caller,
-                    headers: call.request.headers(),
-                };
-                self.services.count_small_write(&small, &sent);
-                self.services.answer_small(small, keys).await
+                let sender = Direct(caller, http.headers());
+                self.services.count_fast_write(&accepted.request, &sender);
+                self.services.execute(accepted.request, accepted.keys).await
             }
             LeaderLocation::There(leader) => {
-                let request = &call.request;
-                let response = self.forward.forward_small(&leader, &caller, request);
-                response
-                    .await
-                    .inspect(|framed| self.host.note_own_write(framed))
+                let result = self.forward.forward_fast(&leader, caller, http).await;
+                result.inspect(|framed| self.services.own_writes.note_revision(framed))
             }
-            LeaderLocation::Unknown => return call.reply.pass_on(call.request),
+            LeaderLocation::Unknown => return exchange.take_regular_path(),
         };
-        match made {
-            // It had no effect. The usual way waits for the next leader.
-            Err(refusal) if is_no_leader(&refusal) => call.reply.pass_on(call.request),
-            made => self.send(call, &share, made, false),
+        match result {
+            // The write had no effect. The regular path waits for the next leader.
+            Err(error) if is_no_leader(&error) => exchange.take_regular_path(),
+            result => self.respond(exchange, result, false),
         }
     }
 
-    fn send(
-        &self,
-        call: WholeRequest,
-        share: &SmallShare,
-        answer: Result<Bytes, Status>,
-        only_reads: bool,
-    ) {
-        let path = call.request.uri().path();
-        let answer = match answer {
-            Ok(message) => share.count_answer(message, only_reads),
-            Err(refusal) => Err(self.errors.refusal(refusal, path)),
+    fn respond(&self, exchange: Exchange, result: Result<Bytes, Status>, only_reads: bool) {
+        let result = match result {
+            Ok(message) => exchange.share.count_answer(message, only_reads),
+            Err(error) => Err(self
+                .errors
+                .refusal(error, exchange.http.request.uri().path())),
         };
-        self.host.call_counts().count(path, answer.is_err());
-        call.reply.send(whole_answer(answer));
+        let code = result.as_ref().map_or_else(Status::code, |_| Code::Ok);
+        exchange.timer.finish(Some(code));
+        exchange.http.reply.send(fast_response(result));
     }
 }
 
-/// Takes the small calls of one connection.
-struct OfCaller {
-    calls: Arc<SmallCalls>,
+/// Queues the requests of one client connection.
+struct Connection {
+    path: Arc<EtcdFastPath>,
     caller: Arc<Caller>,
 }
 
-impl Express for OfCaller {
-    fn take(&mut self, mut call: WholeRequest) -> Option<WholeRequest> {
-        let Some((small, keys, share)) = self.prepare(&mut call.request) else {
-            return Some(call);
-        };
-        let waiting = Waiting {
-            small,
-            keys,
-            caller: self.caller.clone(),
-            share,
-            call,
-        };
-        let refused = self.calls.queue.try_send(waiting).err()?;
-        Some(refused.into_inner().call)
-    }
-}
-
-impl OfCaller {
-    /// What it takes to answer a request; none if it takes the usual way.
+impl Connection {
     fn prepare(
         &self,
-        request: &mut Request<Bytes>,
-    ) -> Option<(SmallCall, Option<KeyBounds>, SmallShare)> {
-        let host = &self.calls.host;
-        let headers = request.headers();
+        http: &mut http::Request<Bytes>,
+    ) -> Option<(Accepted, FastShare, RequestTimer)> {
+        let headers = http.headers();
         let is_plain =
-            request.method() == Method::POST && is_grpc(headers) && has_plain_headers(headers);
-        if !is_plain || !self.caller.line.is_settled() || host.leader() == LeaderLocation::Unknown {
+            http.method() == Method::POST && is_grpc(headers) && has_plain_headers(headers);
+        if !is_plain || !self.caller.line.is_settled() {
             return None;
         }
-        let small = SmallCall::read(request.uri().path(), request.body())?;
-        move_token(request.headers_mut());
-        let sent = Sent {
-            caller: &self.caller,
-            headers: request.headers(),
-        };
-        let keys = host.admit(request.uri().path(), &sent).ok()?.keys();
-        let bytes = header_bytes(request.headers()) + request.body().len();
-        let share = self.calls.budget.share(Some(&self.caller), bytes);
-        Some((small, keys, share?))
+        move_token(http.headers_mut());
+        let (path, sender) = (http.uri().path(), Direct(&self.caller, http.headers()));
+        let accepted = self.path.accept(path, http.body(), &sender)?;
+        let bytes = header_bytes(http.headers()) + http.body().len();
+        let share = self.path.budget.share(Some(&self.caller), bytes)?;
+        Some((
+            accepted,
+            share,
+            self.path.services.monitor.requests.start(path)?,
+        ))
     }
 }
 
-/// A request that a client has sent over its own connection.
-struct Sent<'a> {
-    caller: &'a Caller,
-    headers: &'a HeaderMap,
+impl FastPath for Connection {
+    fn take(&mut self, mut http: FastRequest) -> Option<FastRequest> {
+        let Ok(slot) = self.path.queue.try_reserve() else {
+            return Some(http);
+        };
+        let Some((accepted, share, timer)) = self.prepare(&mut http.request) else {
+            return Some(http);
+        };
+        let caller = self.caller.clone();
+        let exchange = Exchange {
+            http,
+            caller,
+            share,
+            timer,
+        };
+        slot.send(Queued { accepted, exchange });
+        None
+    }
 }
 
-impl Credentials for Sent<'_> {
+impl RelayFastPath for EtcdFastPath {
+    fn serve(
+        self: Arc<Self>,
+        relayed: &RelayedRequest<'_>,
+    ) -> Option<BoxFuture<'static, Result<Bytes, Status>>> {
+        let is_plain = |name: &str| PLAIN.contains(&name) || FORWARDING.contains(&name);
+        let is_leader = self.services.host.leader() == LeaderLocation::Here;
+        if !is_leader || !relayed.header_names().all(is_plain) {
+            return None;
+        }
+        let Accepted { request, keys } = self.accept(relayed.path(), relayed.body(), relayed)?;
+        // Followers serve reads themselves.
+        if request.only_reads() {
+            return None;
+        }
+        self.services.count_fast_write(&request, relayed);
+        Some(async move { self.services.execute(request, keys).await }.boxed())
+    }
+}
+
+/// The credentials of a request on a client's own connection.
+struct Direct<'a>(&'a Caller, &'a HeaderMap);
+
+impl Credentials for Direct<'_> {
     fn with_credentials<T>(&self, check: impl FnOnce(&Extensions, &HeaderMap) -> T) -> T {
         let mut extensions = Extensions::new();
-        extensions.insert(self.caller.clone());
-        check(&extensions, self.headers)
+        extensions.insert(self.0.clone());
+        check(&extensions, self.1)
     }
 }
 
-impl Credentials for DirectCall<'_> {
+impl Credentials for RelayedRequest<'_> {
     fn with_credentials<T>(&self, check: impl FnOnce(&Extensions, &HeaderMap) -> T) -> T {
         let (extensions, headers) = self.origin();
         check(&extensions, &headers)
-    }
-}
-
-/// Answers the small calls that other replicas forward.
-pub(crate) struct ForwardedSmallCalls {
-    host: Arc<Host>,
-    services: Services,
-}
-
-impl ForwardedSmallCalls {
-    pub(crate) fn new(host: Arc<Host>, services: Services) -> Self {
-        Self { host, services }
-    }
-}
-
-impl DirectCalls for ForwardedSmallCalls {
-    fn answer(&self, call: &DirectCall<'_>) -> Option<BoxFuture<'static, Result<Bytes, Status>>> {
-        let is_plain = |name: &str| PLAIN.contains(&name) || OF_FORWARDING.contains(&name);
-        if !call.header_names().all(is_plain) || self.host.leader() != LeaderLocation::Here {
-            return None;
-        }
-        let small = SmallCall::read(call.path(), call.body())?;
-        if small.only_reads() || self.services.has_large_response(&small) {
-            return None;
-        }
-        let keys = self.host.admit(call.path(), call).ok()?.keys();
-        self.services.count_small_write(&small, call);
-        let services = self.services.clone();
-        Some(async move { services.answer_small(small, keys).await }.boxed())
     }
 }
 

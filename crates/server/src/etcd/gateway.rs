@@ -6,18 +6,14 @@ use axum::routing::get;
 use axum::{Json, Router};
 use serde::Serialize;
 
-use super::{CLUSTER_VERSION, VERSION, health};
+use super::{CLUSTER_VERSION, health};
+use crate::config::etcd::VERSION;
 use crate::replica::host::Host;
 
-/// `/version` and the health checks; with `quorate.etcd.clientApi` also `/metrics`.
+/// `/version` and the health checks.
 pub(crate) fn routes(host: Arc<Host>) -> Router {
-    let routes = health::routes()
-        .route("/version", get(version))
-        .with_state(host.clone());
-    match host.config().etcd_client_api {
-        true => routes.merge(quorate_rpc::health::metrics_route(host)),
-        false => routes,
-    }
+    let routes = health::routes().route("/version", get(version));
+    routes.with_state(host)
 }
 
 #[derive(Serialize)]

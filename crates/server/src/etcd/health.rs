@@ -13,6 +13,7 @@ use quorate_replica::consensus::RaftRole;
 use serde::Serialize;
 use tonic::Status;
 
+use crate::monitor::status;
 use crate::replica::host::Host;
 
 /// What `/livez` and `/readyz` look at.
@@ -64,17 +65,17 @@ async fn health(
 }
 
 fn problem(host: &Host, query: &str) -> Option<String> {
-    let coordinator = match host.coordinator() {
-        Ok(coordinator) => coordinator,
+    let replica = match host.member() {
+        Ok(replica) => replica,
         Err(refusal) => return Some(refusal.message().to_owned()),
     };
-    if coordinator.consensus().writes_forbidden().is_some() && !has(query, "exclude", "NOSPACE") {
+    if replica.consensus().writes_forbidden().is_some() && !has(query, "exclude", "NOSPACE") {
         return Some("ALARM NOSPACE".to_owned());
     }
     if has(query, "serializable", "true") {
         return read(host).err().map(|refusal| refusal.message().to_owned());
     }
-    let report = host.health();
+    let report = status::health(host);
     (!report.is_ready()).then_some(report.reason)
 }
 
@@ -102,7 +103,7 @@ fn is_verbose(query: &str) -> bool {
 
 /// Reads from this replica's own rows.
 fn read(host: &Host) -> Result<(), Status> {
-    let head = host.coordinator()?.etcd().head();
+    let head = host.member()?.etcd().head();
     head.map_err(|error| error.to_grpc())?;
     Ok(())
 }
@@ -123,10 +124,10 @@ impl Check {
             Self::DataCorruption => Ok(()),
             Self::SerializableRead => read(host),
             Self::LinearizableRead => {
-                host.catch_up().await?;
+                host.member()?.catch_up().await?;
                 read(host)
             }
-            Self::NonLearner => match host.coordinator()?.consensus().status().role {
+            Self::NonLearner => match host.member()?.consensus().status().role {
                 RaftRole::Learner => Err(Status::unavailable("not supported for learner")),
                 _ => Ok(()),
             },

@@ -4,7 +4,7 @@
 use futures::stream::BoxStream;
 use futures::{FutureExt, Stream, StreamExt};
 use prost::Message;
-use quorate_coord::service::trail_text;
+use quorate_admin::trail_text;
 use quorate_etcd::api::request_op::Request as Operation;
 use quorate_etcd::api::{self, ResponseHeader};
 use quorate_etcd::{KeyBounds, NamesKeys, ReturnsKeys};
@@ -16,7 +16,9 @@ use quorate_rpc::tls::Caller;
 use quorate_rpc::{CallMemory, WatchShare};
 use tonic::{Request, Response, Status, Streaming};
 
-use crate::grpc::{Answer, Services};
+use super::response_header;
+use super::{EtcdServices, GrpcResult};
+use crate::replica::leader_requests::RenewLease;
 
 /// Leases of one stream that are renewed at a time. Clients expect the answers in their order.
 const RENEWED_MAX: usize = 16;
@@ -48,20 +50,13 @@ headed! {
     LeaseLeasesResponse,
 }
 
-impl Services {
+impl EtcdServices {
     /// Who asks for a change that may delete many keys. Events tell it; for other changes nobody asks.
     fn deleter<R>(&self, request: &Request<R>, may_delete_many: bool) -> String {
         if !may_delete_many {
             return String::new();
         }
-        let headers = request.metadata().as_ref();
-        trail_text(&self.host.caller_name(request.extensions(), headers))
-    }
-
-    /// The name of a request's client in `quorate keys`.
-    pub(super) fn client_of<R>(&self, request: &Request<R>) -> String {
-        self.host
-            .caller_name(request.extensions(), request.metadata().as_ref())
+        trail_text(&self.gate.client_name(request))
     }
 
     /// Counts a request that writes this key.
@@ -72,25 +67,21 @@ impl Services {
     ) -> Result<(), Status> {
         let describe = || {
             Some((
-                self.client_of(request),
+                self.gate.client_name(request),
                 key?,
                 request.get_ref().encoded_len(),
             ))
         };
-        self.host
-            .coordinator()?
-            .etcd()
-            .activity()
-            .count_write(describe);
+        self.host.member()?.etcd().activity().count_write(describe);
         Ok(())
     }
 
     /// Completes the header of the etcd server's answer, which has only the revision.
-    pub(super) fn answered<T: Headed>(&self, answer: EtcdResult<T>) -> Answer<T> {
+    pub(super) fn with_header<T: Headed>(&self, answer: EtcdResult<T>) -> GrpcResult<T> {
         let mut answer = answer.map_err(|error| error.to_grpc())?;
         let header = answer.header();
         let revision = header.as_ref().map_or(0, |header| header.revision);
-        *header = Some(self.host.etcd_header(revision));
+        *header = Some(response_header(self.host.member()?, revision));
         Ok(Response::new(answer))
     }
 
@@ -106,11 +97,7 @@ impl Services {
         };
         // The error must not reveal the sizes of other clients' keys.
         self.check_keys(request)?;
-        let bytes = self
-            .host
-            .coordinator()?
-            .etcd()
-            .response_bytes(request.get_ref());
+        let bytes = self.host.member()?.etcd().response_bytes(request.get_ref());
         match bytes.map_err(|error| error.to_grpc())? {
             0 => Ok(()),
             bytes => memory.reserve(bytes),
@@ -129,47 +116,46 @@ impl Services {
         let id = request.id;
         // Its revision is none that came after the renewal.
         let header = Some(self.header()?);
-        let ttl = self.host.renew_lease(id).await?;
+        let Ok(_permit) = self.renewals.try_acquire() else {
+            return Err(Status::resource_exhausted("etcdserver: too many requests"));
+        };
+        let ttl = self.host.member()?.send_to_leader(RenewLease(id)).await?;
         if ttl > 0 {
-            self.host
-                .coordinator()?
-                .etcd()
-                .activity()
-                .note_lease(id, client);
+            self.host.member()?.etcd().activity().note_lease(id, client);
         }
         Ok(api::LeaseKeepAliveResponse { header, id, ttl })
     }
 
     /// Serves a stream of watches. Those of keys beyond the `bounds` are refused.
-    pub(super) fn watched(
+    pub(super) fn open_watch(
         &self,
         requests: impl Stream<Item = Result<api::WatchRequest, Status>> + Send + 'static,
         bounds: KeyBounds,
         share: WatchShare,
         client: String,
     ) -> Result<WatchAnswers, Status> {
-        let host = self.host.clone();
+        let replica = self.host.member()?;
+        let own = (replica.clone(), self.own_writes.clone());
         let requests = requests.then(move |request| {
-            let host = host.clone();
-            async move { host.wait_own_writes().await.and(request) }
+            let (replica, own_writes) = own.clone();
+            async move { own_writes.wait_applied(&replica).await.and(request) }
         });
-        let (reader, told) = (self.host.clone(), self.host.clone());
+        let (reader, sender) = (replica.clone(), replica.clone());
         let caught_up = move || {
             let reader = reader.clone();
             async move { reader.catch_up().await }.boxed()
         };
-        let header = move |revision| told.etcd_header(revision);
-        let coordinator = self.host.coordinator()?;
-        Ok(coordinator
+        let header = move |revision| response_header(&sender, revision);
+        Ok(replica
             .etcd()
             .watch(requests, caught_up, header, bounds, share, client))
     }
 
     /// The header of an answer that holds no keys.
     pub(super) fn header(&self) -> Result<ResponseHeader, Status> {
-        let head = self.host.coordinator()?.etcd().head();
+        let head = self.host.member()?.etcd().head();
         let head = head.map_err(|error| error.to_grpc())?;
-        Ok(self.host.etcd_header(head.revision))
+        Ok(response_header(self.host.member()?, head.revision))
     }
 }
 
@@ -193,25 +179,25 @@ pub(super) fn deletes_ranges(txn: &api::TxnRequest) -> bool {
 macro_rules! asked {
     ($self:ident, $request:ident, $method:ident $(, $who:expr)?) => {{
         $self.check_keys(&$request)?;
-        let coordinator = $self.host.coordinator()?;
-        let answer = coordinator.etcd().$method($($who,)? $request.into_inner()).await;
-        $self.answered(answer)
+        let replica = $self.host.member()?;
+        let answer = replica.etcd().$method($($who,)? $request.into_inner()).await;
+        $self.with_header(answer)
     }};
 }
 
-impl Services {
+impl EtcdServices {
     /// Reads keys as they are applied here.
-    pub(super) async fn found(
+    pub(super) async fn run_range(
         &self,
         request: Request<api::RangeRequest>,
-    ) -> Answer<api::RangeResponse> {
+    ) -> GrpcResult<api::RangeResponse> {
         asked!(self, request, range)
     }
 
     pub(super) async fn run_put(
         &self,
         request: Request<api::PutRequest>,
-    ) -> Answer<api::PutResponse> {
+    ) -> GrpcResult<api::PutResponse> {
         self.reserve_response(&request)?;
         asked!(self, request, put)
     }
@@ -219,7 +205,7 @@ impl Services {
     pub(super) async fn run_delete_range(
         &self,
         request: Request<api::DeleteRangeRequest>,
-    ) -> Answer<api::DeleteRangeResponse> {
+    ) -> GrpcResult<api::DeleteRangeResponse> {
         let who = self.deleter(&request, !request.get_ref().range_end.is_empty());
         self.reserve_response(&request)?;
         asked!(self, request, delete_range, &who)
@@ -228,7 +214,7 @@ impl Services {
     pub(super) async fn run_txn(
         &self,
         request: Request<api::TxnRequest>,
-    ) -> Answer<api::TxnResponse> {
+    ) -> GrpcResult<api::TxnResponse> {
         let who = self.deleter(&request, deletes_ranges(request.get_ref()));
         self.reserve_response(&request)?;
         asked!(self, request, txn, &who)
@@ -236,16 +222,16 @@ impl Services {
 }
 
 #[tonic::async_trait]
-impl Kv for Services {
-    async fn range(&self, request: Request<api::RangeRequest>) -> Answer<api::RangeResponse> {
+impl Kv for EtcdServices {
+    async fn range(&self, request: Request<api::RangeRequest>) -> GrpcResult<api::RangeResponse> {
         match request.get_ref().serializable {
-            true => self.host.wait_own_writes().await?,
-            false => self.host.catch_up().await?,
+            true => self.own_writes.wait_applied(self.host.member()?).await?,
+            false => self.host.member()?.catch_up().await?,
         }
-        self.found(request).await
+        self.run_range(request).await
     }
 
-    async fn put(&self, request: Request<api::PutRequest>) -> Answer<api::PutResponse> {
+    async fn put(&self, request: Request<api::PutRequest>) -> GrpcResult<api::PutResponse> {
         self.count_write(&request, Some(&request.get_ref().key))?;
         self.run_put(request).await
     }
@@ -253,12 +239,12 @@ impl Kv for Services {
     async fn delete_range(
         &self,
         request: Request<api::DeleteRangeRequest>,
-    ) -> Answer<api::DeleteRangeResponse> {
+    ) -> GrpcResult<api::DeleteRangeResponse> {
         self.count_write(&request, Some(&request.get_ref().key))?;
         self.run_delete_range(request).await
     }
 
-    async fn txn(&self, request: Request<api::TxnRequest>) -> Answer<api::TxnResponse> {
+    async fn txn(&self, request: Request<api::TxnRequest>) -> GrpcResult<api::TxnResponse> {
         self.count_write(&request, first_written(request.get_ref()))?;
         self.run_txn(request).await
     }
@@ -266,43 +252,43 @@ impl Kv for Services {
     async fn compact(
         &self,
         request: Request<api::CompactionRequest>,
-    ) -> Answer<api::CompactionResponse> {
+    ) -> GrpcResult<api::CompactionResponse> {
         asked!(self, request, compact)
     }
 }
 
 #[tonic::async_trait]
-impl Watch for Services {
+impl Watch for EtcdServices {
     type WatchStream = WatchAnswers;
 
     async fn watch(
         &self,
         request: Request<Streaming<api::WatchRequest>>,
-    ) -> Answer<Self::WatchStream> {
-        let bounds = self.bounds_of(&request)?;
+    ) -> GrpcResult<Self::WatchStream> {
+        let bounds = self.gate.key_bounds(&request)?;
         let share = watch_share(&request);
-        let client = self.client_of(&request);
-        let answers = self.watched(request.into_inner(), bounds, share, client)?;
+        let client = self.gate.client_name(&request);
+        let answers = self.open_watch(request.into_inner(), bounds, share, client)?;
         Ok(Response::new(answers))
     }
 }
 
 #[tonic::async_trait]
-impl Lease for Services {
+impl Lease for EtcdServices {
     type LeaseKeepAliveStream = BoxStream<'static, Result<api::LeaseKeepAliveResponse, Status>>;
 
     async fn lease_grant(
         &self,
         request: Request<api::LeaseGrantRequest>,
-    ) -> Answer<api::LeaseGrantResponse> {
+    ) -> GrpcResult<api::LeaseGrantResponse> {
         // A follower may have forwarded this request, so its connection says nothing about the client.
         let client = LeaseHolder {
-            name: self.client_of(&request).into(),
+            name: self.gate.client_name(&request).into(),
             direct_ip: None,
         };
         let granted = asked!(self, request, lease_grant)?;
-        let coordinator = self.host.coordinator()?;
-        coordinator
+        let replica = self.host.member()?;
+        replica
             .etcd()
             .activity()
             .note_lease(granted.get_ref().id, client);
@@ -312,22 +298,22 @@ impl Lease for Services {
     async fn lease_revoke(
         &self,
         request: Request<api::LeaseRevokeRequest>,
-    ) -> Answer<api::LeaseRevokeResponse> {
+    ) -> GrpcResult<api::LeaseRevokeResponse> {
         asked!(self, request, lease_revoke)
     }
 
     async fn lease_keep_alive(
         &self,
         request: Request<Streaming<api::LeaseKeepAliveRequest>>,
-    ) -> Answer<Self::LeaseKeepAliveStream> {
+    ) -> GrpcResult<Self::LeaseKeepAliveStream> {
         let services = self.clone();
-        let bounds = self.bounds_of(&request)?;
+        let bounds = self.gate.key_bounds(&request)?;
         let direct = request
             .extensions()
             .get::<Caller>()
             .filter(|caller| !caller.line.is_from_sidecar());
         let client = LeaseHolder {
-            name: self.client_of(&request).into(),
+            name: self.gate.client_name(&request).into(),
             direct_ip: direct.and_then(|caller| Some(caller.address?.ip().to_canonical())),
         };
         let answers = request.into_inner().map(move |request| {
@@ -340,21 +326,21 @@ impl Lease for Services {
     async fn lease_time_to_live(
         &self,
         request: Request<api::LeaseTimeToLiveRequest>,
-    ) -> Answer<api::LeaseTimeToLiveResponse> {
+    ) -> GrpcResult<api::LeaseTimeToLiveResponse> {
         asked!(self, request, lease_time_to_live)
     }
 
     async fn lease_leases(
         &self,
         _: Request<api::LeaseLeasesRequest>,
-    ) -> Answer<api::LeaseLeasesResponse> {
-        let leases = self.host.coordinator()?.etcd().lease_leases().await;
-        self.answered(leases)
+    ) -> GrpcResult<api::LeaseLeasesResponse> {
+        let leases = self.host.member()?.etcd().lease_leases().await;
+        self.with_header(leases)
     }
 }
 
 /// Refuses what Quorate does in another way.
-pub(super) fn unserved<T>(instead: &str) -> Answer<T> {
+pub(super) fn unsupported<T>(instead: &str) -> GrpcResult<T> {
     Err(Status::unimplemented(format!(
         "not supported through the etcd API: {instead}"
     )))

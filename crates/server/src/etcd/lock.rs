@@ -7,20 +7,22 @@ use quorate_rpc::proto::etcd::lock::lock_server::Lock;
 use quorate_rpc::proto::etcd::lock::{LockRequest, LockResponse, UnlockRequest, UnlockResponse};
 use tonic::{Code, Request, Response, Status};
 
+use super::candidacy::Candidacy;
 use super::kv::watch_share;
-use crate::etcd::{Candidacy, StoreChanges};
-use crate::grpc::{Answer, Services};
+use super::response_header;
+use super::store_changes::StoreChanges;
+use super::{EtcdServices, GrpcResult};
 
 /// etcd's services for locks and elections. This replica waits with their callers, and the leader makes their changes.
 #[derive(Clone)]
 pub(crate) struct LockServices {
-    pub(super) services: Services,
+    pub(super) services: EtcdServices,
     pub(super) changes: StoreChanges,
 }
 
 impl LockServices {
     /// `forward` passes changes on to the leader.
-    pub(crate) fn new(services: &Services, forward: &ForwardLayer) -> Self {
+    pub(crate) fn new(services: &EtcdServices, forward: &ForwardLayer) -> Self {
         Self {
             services: services.clone(),
             changes: StoreChanges::new(services.host.clone(), services, forward),
@@ -29,7 +31,7 @@ impl LockServices {
 }
 
 /// A refusal as etcd sends it: these services are clients of its store, and lose the codes of what that refuses.
-pub(super) fn uncoded(refusal: Status) -> Status {
+pub(super) fn without_code(refusal: Status) -> Status {
     match refusal.code() {
         Code::InvalidArgument | Code::NotFound | Code::FailedPrecondition | Code::OutOfRange => {
             Status::unknown(refusal.message())
@@ -40,7 +42,7 @@ pub(super) fn uncoded(refusal: Status) -> Status {
 
 #[tonic::async_trait]
 impl Lock for LockServices {
-    async fn lock(&self, request: Request<LockRequest>) -> Answer<LockResponse> {
+    async fn lock(&self, request: Request<LockRequest>) -> GrpcResult<LockResponse> {
         self.services.check_keys(&request)?;
         let (changes, share) = (self.changes.of(&request), watch_share(&request));
         let LockRequest { name, lease } = request.into_inner();
@@ -53,22 +55,22 @@ impl Lock for LockServices {
             value: Bytes::new(),
             lost: "mutex: session is expired",
         };
-        let turn = candidacy.turn().await.map_err(uncoded)?;
+        let turn = candidacy.turn().await.map_err(without_code)?;
         Ok(Response::new(LockResponse {
-            header: Some(self.services.host.etcd_header(turn.revision)),
+            header: Some(response_header(self.services.host.member()?, turn.revision)),
             key: turn.candidate.key,
         }))
     }
 
-    async fn unlock(&self, request: Request<UnlockRequest>) -> Answer<UnlockResponse> {
+    async fn unlock(&self, request: Request<UnlockRequest>) -> GrpcResult<UnlockResponse> {
         self.services.check_keys(&request)?;
         let delete = DeleteRangeRequest {
             key: request.into_inner().key,
             ..DeleteRangeRequest::default()
         };
-        let coordinator = self.services.host.coordinator()?;
-        let deleted = coordinator.etcd().delete_range("", delete).await;
-        let deleted = self.services.answered(deleted).map_err(uncoded)?;
+        let replica = self.services.host.member()?;
+        let deleted = replica.etcd().delete_range("", delete).await;
+        let deleted = self.services.with_header(deleted).map_err(without_code)?;
         let header = deleted.into_inner().header;
         Ok(Response::new(UnlockResponse { header }))
     }

@@ -1,7 +1,6 @@
 //! Read-your-writes on a follower. To keep write latency low, a follower returns the leader's response before it has
 //! applied the write; reads of its local state wait instead.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
 
@@ -12,7 +11,7 @@ use quorate_rpc::headers;
 use tonic::Status;
 use tonic::body::Body;
 
-use crate::replica::host::Host;
+use crate::replica::Replica;
 
 /// How long a read waits for the writes to be applied here.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(5);
@@ -21,40 +20,31 @@ const PREFIX_BYTES: usize = 5;
 
 /// The newest writes that this replica has acknowledged for the leader.
 #[derive(Default)]
-pub(super) struct OwnWrites {
+pub(crate) struct OwnWrites {
     /// Of small calls, whose responses have no headers.
     revision: AtomicI64,
     /// The log index of all others.
     index: AtomicU64,
 }
 
-/// Records the log index in each response that came from the leader.
-pub(crate) fn note_applied(
-    host: Arc<Host>,
-) -> impl Fn(http::Response<Body>) -> http::Response<Body> + Clone + Send + Sync {
-    move |response| {
+impl OwnWrites {
+    /// Records the log index in a response that came from the leader.
+    pub(crate) fn note_index(&self, response: &http::Response<Body>) {
         let applied = response.headers().get(headers::APPLIED);
         if let Some(index) = applied.and_then(|index| index.to_str().ok()?.parse().ok()) {
-            host.etcd()
-                .own_writes
-                .index
-                .fetch_max(index, Ordering::AcqRel);
+            self.index.fetch_max(index, Ordering::AcqRel);
         }
-        response
     }
-}
 
-impl Host {
     /// Records the revision in the leader's response to a small call, framed as in gRPC.
-    pub(super) fn note_own_write(&self, framed: &Bytes) {
+    pub(super) fn note_revision(&self, framed: &Bytes) {
         // Every response has its header in the same field, and this one has no other.
         let response = framed.get(PREFIX_BYTES..).map(LeaseRevokeResponse::decode);
         if let Some(Ok(LeaseRevokeResponse {
             header: Some(header),
         })) = response
         {
-            let newest = &self.etcd().own_writes.revision;
-            newest.fetch_max(header.revision, Ordering::AcqRel);
+            self.revision.fetch_max(header.revision, Ordering::AcqRel);
         }
     }
 
@@ -62,14 +52,12 @@ impl Host {
     ///
     /// # Errors
     /// It lags too far behind the leader.
-    pub(crate) async fn wait_own_writes(&self) -> Result<(), Status> {
-        let own = &self.etcd().own_writes;
+    pub(crate) async fn wait_applied(&self, replica: &Replica) -> Result<(), Status> {
         let (revision, index) = (
-            own.revision.load(Ordering::Acquire),
-            own.index.load(Ordering::Acquire),
+            self.revision.load(Ordering::Acquire),
+            self.index.load(Ordering::Acquire),
         );
-        let coordinator = self.coordinator()?;
-        let store = coordinator.consensus().store();
+        let store = replica.consensus().store();
         let events = store.machine().events();
         if store.machine().applied_index() >= index && events.revision() >= revision {
             return Ok(());

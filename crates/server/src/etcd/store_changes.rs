@@ -7,7 +7,6 @@ use std::sync::Arc;
 
 use quorate_etcd::KeyBounds;
 use quorate_etcd::api::{LeaseGrantRequest, LeaseRevokeRequest, TxnRequest, TxnResponse};
-use quorate_rpc::etcd::PATIENCE;
 use quorate_rpc::forward::Forward;
 use quorate_rpc::headers::AUTHORIZATION;
 use quorate_rpc::proto::etcd::kv_client::KvClient;
@@ -21,16 +20,16 @@ use tonic::metadata::{Ascii, MetadataValue};
 use tonic::{Request, Status};
 use tower::Layer;
 
-use crate::grpc::Services;
+use super::EtcdServices;
 use crate::replica::host::Host;
-use crate::replica::leader_requests::passed_on;
+use crate::replica::leader_requests::retryable_status;
 
 /// Makes changes at the leader.
 #[derive(Clone)]
 pub(crate) struct StoreChanges {
     host: Arc<Host>,
-    keys: KvClient<Forward<KvServer<Services>>>,
-    leases: LeaseClient<Forward<LeaseServer<Services>>>,
+    keys: KvClient<Forward<KvServer<EtcdServices>>>,
+    leases: LeaseClient<Forward<LeaseServer<EtcdServices>>>,
 }
 
 /// Makes changes at the leader for one caller.
@@ -44,7 +43,7 @@ pub(crate) struct CallerChanges {
 
 impl StoreChanges {
     /// `forward` passes calls on to the leader. If this replica leads, `services` carry them out.
-    pub(crate) fn new(host: Arc<Host>, services: &Services, forward: &ForwardLayer) -> Self {
+    pub(crate) fn new(host: Arc<Host>, services: &EtcdServices, forward: &ForwardLayer) -> Self {
         let keys = KvServer::new(services.clone()).max_decoding_message_size(MAX_REQUEST_BYTES);
         let leases = LeaseServer::new(services.clone());
         Self {
@@ -71,19 +70,14 @@ impl StoreChanges {
     }
 }
 
-/// Makes a call until a leader answers it.
+/// Repeats a request until a leader responds.
 macro_rules! answered {
     ($self:ident, $client:ident, $method:ident, $message:expr) => {{
-        let until = Instant::now() + PATIENCE;
-        loop {
-            let request = $self.request($message, until);
-            let answer = $self.all.$client.clone().$method(request).await;
-            let refusal = match answer {
-                Ok(answer) => break answer.into_inner(),
-                Err(refusal) => passed_on(refusal),
-            };
-            $self.all.host.next_leader(refusal, until).await?;
-        }
+        let attempt = |until| {
+            let (mut client, request) = ($self.all.$client.clone(), $self.request($message, until));
+            async move { client.$method(request).await.map_err(retryable_status) }
+        };
+        $self.all.host.member()?.retry(attempt).await?.into_inner()
     }};
 }
 

@@ -10,7 +10,7 @@ use tonic::body::Body;
 const TOKEN: &str = "token";
 
 /// Moves the token of a request.
-pub(crate) fn moved(mut request: Request<Body>) -> Request<Body> {
+pub(crate) fn with_bearer_token(mut request: Request<Body>) -> Request<Body> {
     move_token(request.headers_mut());
     request
 }

@@ -5,9 +5,11 @@ use quorate_rpc::proto::quorate::admin::{self, admin_server::Admin};
 use quorate_rpc::{Call, Role};
 use tonic::{Request, Response, Status};
 
-use super::{Answer, Services};
-use crate::access::audit::Duty;
+use super::{GrpcResult, Services, any_request, consistency_of, grpc_response, service};
+use crate::access::audit::{AuditTrail, Executor};
+use crate::membership::bootstrap;
 use crate::membership::changes;
+use crate::monitor::status::status;
 use crate::monitor::{replica_list, running_out, scrape};
 
 /// How long a replica tries to catch up with a leader before it sends a snapshot that is marked as stale.
@@ -26,123 +28,77 @@ fn allowed(caller: &admin::WhoAmIResponse) -> Vec<String> {
         .collect()
 }
 
-#[tonic::async_trait]
-impl Admin for Services {
-    async fn status(&self, _: Request<admin::StatusRequest>) -> Answer<admin::StatusResponse> {
-        Ok(Response::new(self.host.status()))
+service! {
+    impl Admin, any_request, grpc_response {
+        coordinator.list_segments(admin::ListSegmentsRequest, consistency) -> admin::ListSegmentsResponse;
+        coordinator.list_channels(admin::ListChannelsRequest, consistency) -> admin::ListChannelsResponse;
+        coordinator.list_nodes(admin::ListNodesRequest, consistency) -> admin::ListNodesResponse;
+        coordinator.drain_node(admin::DrainNodeRequest) -> admin::DrainNodeResponse;
+        coordinator.undrain_node(admin::UndrainNodeRequest) -> admin::UndrainNodeResponse;
+        admin.count_clock_jump(admin::CountClockJumpRequest) -> admin::CountClockJumpResponse;
+        admin.take_back_clock_jump(admin::TakeBackClockJumpRequest) -> admin::TakeBackClockJumpResponse;
+        coordinator.list_compactions(admin::ListCompactionsRequest, consistency) -> admin::ListCompactionsResponse;
+        coordinator.plan_compactions(admin::PlanCompactionsRequest) -> admin::PlanCompactionsResponse;
+        coordinator.get_reasons(admin::GetReasonsRequest) -> admin::GetReasonsResponse;
+        coordinator.plan_gc(admin::PlanGcRequest) -> admin::PlanGcResponse;
+        coordinator.check_objects(admin::CheckObjectsRequest) -> admin::CheckObjectsResponse;
+        coordinator.run_gc(admin::RunGcRequest) -> admin::RunGcResponse;
+        coordinator.pause_gc(admin::PauseGcRequest) -> admin::PauseGcResponse;
+        coordinator.resume_gc(admin::ResumeGcRequest) -> admin::ResumeGcResponse;
+        coordinator.adopt_store(admin::AdoptStoreRequest) -> admin::AdoptStoreResponse;
+        admin.mark_check(admin::MarkCheckRequest) -> admin::MarkCheckResponse;
+        admin.get_check(admin::GetCheckRequest) -> admin::GetCheckResponse;
+        coordinator.move_milvus(admin::MoveMilvusRequest) -> admin::MoveMilvusResponse;
+        admin.revoke_token(admin::RevokeTokenRequest) -> admin::RevokeTokenResponse;
+        admin.list_tokens(admin::ListTokensRequest, consistency) -> admin::ListTokensResponse;
+        admin.list_audit(admin::ListAuditRequest, consistency) -> admin::ListAuditResponse;
     }
 
-    async fn init(&self, request: Request<admin::InitRequest>) -> Answer<admin::InitResponse> {
-        let cluster_id = self.host.init(request.into_inner().members).await?;
+    async fn status(&self, _: Request<admin::StatusRequest>) -> GrpcResult<admin::StatusResponse> {
+        Ok(Response::new(status(&self.host)))
+    }
+
+    async fn init(&self, request: Request<admin::InitRequest>) -> GrpcResult<admin::InitResponse> {
+        let cluster_id = bootstrap::init(&self.host, request.into_inner().members).await?;
         Ok(Response::new(admin::InitResponse { cluster_id }))
-    }
-
-    async fn list_segments(
-        &self,
-        request: Request<admin::ListSegmentsRequest>,
-    ) -> Answer<admin::ListSegmentsResponse> {
-        quorate_method!(self, request, list_segments)
-    }
-
-    async fn list_channels(
-        &self,
-        request: Request<admin::ListChannelsRequest>,
-    ) -> Answer<admin::ListChannelsResponse> {
-        quorate_method!(self, request, list_channels)
-    }
-
-    async fn list_nodes(
-        &self,
-        request: Request<admin::ListNodesRequest>,
-    ) -> Answer<admin::ListNodesResponse> {
-        quorate_method!(self, request, list_nodes)
-    }
-
-    async fn drain_node(
-        &self,
-        request: Request<admin::DrainNodeRequest>,
-    ) -> Answer<admin::DrainNodeResponse> {
-        quorate_method!(self, request, drain_node)
-    }
-
-    async fn undrain_node(
-        &self,
-        request: Request<admin::UndrainNodeRequest>,
-    ) -> Answer<admin::UndrainNodeResponse> {
-        quorate_method!(self, request, undrain_node)
-    }
-
-    async fn count_clock_jump(
-        &self,
-        request: Request<admin::CountClockJumpRequest>,
-    ) -> Answer<admin::CountClockJumpResponse> {
-        quorate_method!(self, request, count_clock_jump)
-    }
-
-    async fn take_back_clock_jump(
-        &self,
-        request: Request<admin::TakeBackClockJumpRequest>,
-    ) -> Answer<admin::TakeBackClockJumpResponse> {
-        quorate_method!(self, request, take_back_clock_jump)
-    }
-
-    async fn list_compactions(
-        &self,
-        request: Request<admin::ListCompactionsRequest>,
-    ) -> Answer<admin::ListCompactionsResponse> {
-        quorate_method!(self, request, list_compactions)
-    }
-
-    async fn plan_compactions(
-        &self,
-        request: Request<admin::PlanCompactionsRequest>,
-    ) -> Answer<admin::PlanCompactionsResponse> {
-        quorate_method!(self, request, plan_compactions)
-    }
-
-    async fn get_reasons(
-        &self,
-        request: Request<admin::GetReasonsRequest>,
-    ) -> Answer<admin::GetReasonsResponse> {
-        quorate_method!(self, request, get_reasons)
     }
 
     async fn add_member(
         &self,
         request: Request<admin::AddMemberRequest>,
-    ) -> Answer<admin::AddMemberResponse> {
-        let added = changes::add(&self.host, request.into_inner()).await;
+    ) -> GrpcResult<admin::AddMemberResponse> {
+        let added = changes::add(&self.monitor.membership, request.into_inner()).await;
         added.map(Response::new)
     }
 
     async fn promote_member(
         &self,
         request: Request<admin::PromoteMemberRequest>,
-    ) -> Answer<admin::PromoteMemberResponse> {
-        let promoted = changes::promote(&self.host, request.into_inner()).await;
+    ) -> GrpcResult<admin::PromoteMemberResponse> {
+        let promoted = changes::promote(&self.monitor.membership, request.into_inner()).await;
         promoted.map(Response::new)
     }
 
     async fn remove_member(
         &self,
         request: Request<admin::RemoveMemberRequest>,
-    ) -> Answer<admin::RemoveMemberResponse> {
-        let removed = changes::remove(&self.host, request.into_inner()).await;
+    ) -> GrpcResult<admin::RemoveMemberResponse> {
+        let removed = changes::remove(&self.monitor.membership, request.into_inner()).await;
         removed.map(Response::new)
     }
 
     async fn update_member(
         &self,
         request: Request<admin::UpdateMemberRequest>,
-    ) -> Answer<admin::UpdateMemberResponse> {
-        let updated = changes::update(&self.host, request.into_inner()).await;
+    ) -> GrpcResult<admin::UpdateMemberResponse> {
+        let updated = changes::update(&self.monitor.membership, request.into_inner()).await;
         updated.map(Response::new)
     }
 
     async fn find_members(
         &self,
         request: Request<admin::FindMembersRequest>,
-    ) -> Answer<admin::FindMembersResponse> {
+    ) -> GrpcResult<admin::FindMembersResponse> {
         let found = changes::find(&self.host, request.into_inner()).await;
         found.map(Response::new)
     }
@@ -150,15 +106,15 @@ impl Admin for Services {
     async fn transfer_leader(
         &self,
         request: Request<admin::TransferLeaderRequest>,
-    ) -> Answer<admin::TransferLeaderResponse> {
-        let handed = changes::transfer(&self.host, request.into_inner()).await;
+    ) -> GrpcResult<admin::TransferLeaderResponse> {
+        let handed = changes::transfer(&self.monitor.membership, request.into_inner()).await;
         handed.map(Response::new)
     }
 
     async fn reload_config(
         &self,
         _: Request<admin::ReloadConfigRequest>,
-    ) -> Answer<admin::ReloadConfigResponse> {
+    ) -> GrpcResult<admin::ReloadConfigResponse> {
         let host = self.host.clone();
         let reading = tokio::task::spawn_blocking(move || host.reload());
         let answer = reading.await;
@@ -166,66 +122,12 @@ impl Admin for Services {
         answer.map(Response::new).map_err(ended)
     }
 
-    async fn plan_gc(
-        &self,
-        request: Request<admin::PlanGcRequest>,
-    ) -> Answer<admin::PlanGcResponse> {
-        quorate_method!(self, request, plan_gc)
-    }
-
-    async fn check_objects(
-        &self,
-        request: Request<admin::CheckObjectsRequest>,
-    ) -> Answer<admin::CheckObjectsResponse> {
-        quorate_method!(self, request, check_objects)
-    }
-
-    async fn run_gc(&self, request: Request<admin::RunGcRequest>) -> Answer<admin::RunGcResponse> {
-        quorate_method!(self, request, run_gc)
-    }
-
-    async fn pause_gc(
-        &self,
-        request: Request<admin::PauseGcRequest>,
-    ) -> Answer<admin::PauseGcResponse> {
-        quorate_method!(self, request, pause_gc)
-    }
-
-    async fn resume_gc(
-        &self,
-        request: Request<admin::ResumeGcRequest>,
-    ) -> Answer<admin::ResumeGcResponse> {
-        quorate_method!(self, request, resume_gc)
-    }
-
-    async fn adopt_store(
-        &self,
-        request: Request<admin::AdoptStoreRequest>,
-    ) -> Answer<admin::AdoptStoreResponse> {
-        quorate_method!(self, request, adopt_store)
-    }
-
-    async fn mark_check(
-        &self,
-        _: Request<admin::MarkCheckRequest>,
-    ) -> Answer<admin::MarkCheckResponse> {
-        let answer = self.host.coordinator()?.mark_check().await;
-        answer.map(Response::new).map_err(|error| error.to_grpc())
-    }
-
-    async fn get_check(
-        &self,
-        request: Request<admin::GetCheckRequest>,
-    ) -> Answer<admin::GetCheckResponse> {
-        quorate_method!(self, request, get_check)
-    }
-
     async fn adopt_backup_target(
         &self,
         _: Request<admin::AdoptBackupTargetRequest>,
-    ) -> Answer<admin::AdoptBackupTargetResponse> {
-        let adopted = self.host.coordinator()?.backup().adopt_target().await;
-        adopted.map(Response::new).map_err(|error| error.to_grpc())
+    ) -> GrpcResult<admin::AdoptBackupTargetResponse> {
+        let adopted = self.host.member()?.backup().adopt_target().await;
+        grpc_response(adopted)
     }
 
     type SaveSnapshotStream = SnapshotStream;
@@ -233,28 +135,28 @@ impl Admin for Services {
     async fn save_snapshot(
         &self,
         request: Request<admin::SaveSnapshotRequest>,
-    ) -> Answer<Self::SaveSnapshotStream> {
-        let who = self
-            .host
-            .caller_name(request.extensions(), request.metadata().as_ref());
+    ) -> GrpcResult<Self::SaveSnapshotStream> {
+        let who = self.gate.client_name(&request);
         // It shows the state before its entry in the trail. Nothing of it is sent before that is recorded.
-        let coordinator = self.host.coordinator()?;
+        let replica = self.host.member()?;
         // Without a leader an old state is still worth saving.
-        let caught_up = tokio::time::timeout(SNAPSHOT_CATCH_UP, self.host.catch_up()).await;
-        let saved = coordinator
+        let caught_up = tokio::time::timeout(SNAPSHOT_CATCH_UP, replica.catch_up()).await;
+        let saved = replica
             .backup()
             .save_snapshot(request.into_inner(), matches!(caught_up, Ok(Ok(()))));
         let frames = saved.await.map_err(|error| error.to_grpc())?;
-        let recorded = self.host.record(Duty::Own, &who, "SaveSnapshot").await?;
+        let (host, gate) = (self.host.clone(), self.gate.clone());
+        let trail = AuditTrail { host, gate };
+        let recorded = trail.record(Executor::Receiver, &who, "SaveSnapshot").await?;
         Ok(Response::new(recorded.end_with(frames)))
     }
 
     async fn begin_etcd_import(
         &self,
         request: Request<admin::BeginEtcdImportRequest>,
-    ) -> Answer<admin::BeginEtcdImportResponse> {
+    ) -> GrpcResult<admin::BeginEtcdImportResponse> {
         let revision = request.into_inner().revision;
-        let begun = self.host.coordinator()?.etcd().begin_import(revision).await;
+        let begun = self.host.member()?.etcd().begin_import(revision).await;
         begun.map_err(|error| error.to_grpc())?;
         Ok(Response::new(admin::BeginEtcdImportResponse {}))
     }
@@ -262,93 +164,59 @@ impl Admin for Services {
     async fn import_etcd(
         &self,
         request: Request<admin::ImportEtcdRequest>,
-    ) -> Answer<admin::ImportEtcdResponse> {
+    ) -> GrpcResult<admin::ImportEtcdResponse> {
         let imports = request.into_inner().imports;
-        let imported = self.host.coordinator()?.etcd().import(imports).await;
+        let imported = self.host.member()?.etcd().import(imports).await;
         imported.map_err(|error| error.to_grpc())?;
         Ok(Response::new(admin::ImportEtcdResponse {}))
-    }
-
-    async fn move_milvus(
-        &self,
-        request: Request<admin::MoveMilvusRequest>,
-    ) -> Answer<admin::MoveMilvusResponse> {
-        quorate_method!(self, request, move_milvus)
     }
 
     async fn create_token(
         &self,
         request: Request<admin::CreateTokenRequest>,
-    ) -> Answer<admin::CreateTokenResponse> {
-        let who = self
-            .host
-            .caller_name(request.extensions(), request.metadata().as_ref());
-        let coordinator = self.host.coordinator()?;
-        let answer = coordinator.create_token(&who, request.into_inner()).await;
-        answer.map(Response::new).map_err(|error| error.to_grpc())
-    }
-
-    async fn revoke_token(
-        &self,
-        request: Request<admin::RevokeTokenRequest>,
-    ) -> Answer<admin::RevokeTokenResponse> {
-        quorate_method!(self, request, revoke_token)
-    }
-
-    async fn list_tokens(
-        &self,
-        _: Request<admin::ListTokensRequest>,
-    ) -> Answer<admin::ListTokensResponse> {
-        let answer = self.host.coordinator()?.list_tokens().await;
-        answer.map(Response::new).map_err(|error| error.to_grpc())
-    }
-
-    async fn list_audit(
-        &self,
-        request: Request<admin::ListAuditRequest>,
-    ) -> Answer<admin::ListAuditResponse> {
-        quorate_method!(self, request, list_audit)
+    ) -> GrpcResult<admin::CreateTokenResponse> {
+        let who = self.gate.client_name(&request);
+        let replica = self.host.member()?;
+        let answer = replica.admin().create_token(&who, request.into_inner()).await;
+        grpc_response(answer)
     }
 
     async fn list_events(
         &self,
         request: Request<admin::ListEventsRequest>,
-    ) -> Answer<admin::ListEventsResponse> {
-        let is_operator = self.is_for_operator(&request);
-        let coordinator = self.host.coordinator()?;
-        let answer = coordinator.list_events(request.into_inner(), is_operator);
-        let answer = answer
-            .await
-            .map_err(crate::ports::consistency::stale_read_error);
-        answer.map(Response::new).map_err(|error| error.to_grpc())
+    ) -> GrpcResult<admin::ListEventsResponse> {
+        let is_operator = self.gate.is_operator(&request);
+        let (admin, consistency) = (self.host.member()?.admin(), consistency_of(&request));
+        grpc_response(admin.list_events(request.into_inner(), is_operator, consistency).await)
     }
 
     async fn get_history(
         &self,
         request: Request<admin::GetHistoryRequest>,
-    ) -> Answer<admin::GetHistoryResponse> {
-        Ok(Response::new(self.host.history().tell(request.get_ref())))
+    ) -> GrpcResult<admin::GetHistoryResponse> {
+        Ok(Response::new(self.monitor.history.query(request.get_ref())))
     }
 
     async fn list_replicas(
         &self,
         _: Request<admin::ListReplicasRequest>,
-    ) -> Answer<admin::ListReplicasResponse> {
-        Ok(Response::new(replica_list::list(&self.host)))
+    ) -> GrpcResult<admin::ListReplicasResponse> {
+        Ok(Response::new(replica_list::list(&self.monitor)))
     }
 
     async fn list_running_out(
         &self,
         request: Request<admin::ListRunningOutRequest>,
-    ) -> Answer<admin::ListRunningOutResponse> {
-        let listed = running_out::list(&self.host, self.is_for_operator(&request));
+    ) -> GrpcResult<admin::ListRunningOutResponse> {
+        let is_operator = self.gate.is_operator(&request);
+        let listed = running_out::list(&self.monitor, is_operator, consistency_of(&request));
         listed.await.map(Response::new)
     }
 
     async fn diagnose(
         &self,
         _: Request<admin::DiagnoseRequest>,
-    ) -> Answer<admin::DiagnoseResponse> {
+    ) -> GrpcResult<admin::DiagnoseResponse> {
         let settings = self.host.settings().list().into_iter();
         let settings = settings.map(|setting| admin::Setting {
             key: setting.key.to_owned(),
@@ -356,7 +224,7 @@ impl Admin for Services {
             from: setting.origin.to_string(),
         });
         let settings = settings.collect();
-        let metrics = scrape::all_metrics(self.host.clone()).await;
+        let metrics = scrape::all_metrics(self.monitor.clone()).await;
         Ok(Response::new(admin::DiagnoseResponse {
             settings,
             metrics: metrics.map_err(|error| Status::internal(error.to_string()))?,
@@ -367,9 +235,8 @@ impl Admin for Services {
     async fn who_am_i(
         &self,
         request: Request<admin::WhoAmIRequest>,
-    ) -> Answer<admin::WhoAmIResponse> {
-        let headers = request.metadata().as_ref();
-        let told = self.host.who_am_i(request.extensions(), headers);
+    ) -> GrpcResult<admin::WhoAmIResponse> {
+        let told = self.gate.who_am_i(&request);
         let allowed = allowed(&told);
         Ok(Response::new(admin::WhoAmIResponse { allowed, ..told }))
     }

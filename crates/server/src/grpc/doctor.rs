@@ -1,33 +1,32 @@
 //! The Doctor service.
 
+use quorate_leadership::Consistency;
 use quorate_rpc::proto::quorate::doctor::{self, doctor_server::Doctor};
 use tonic::{Request, Response};
 
-use super::{Answer, Services};
+use super::{GrpcResult, Services, consistency_of};
+use crate::monitor::doctor::examine;
 
 #[tonic::async_trait]
 impl Doctor for Services {
     async fn examine(
         &self,
         request: Request<doctor::ExamineRequest>,
-    ) -> Answer<doctor::ExamineResponse> {
-        let examined = crate::monitor::doctor::examine(&self.host, self.is_for_operator(&request));
+    ) -> GrpcResult<doctor::ExamineResponse> {
+        let is_operator = self.gate.is_operator(&request);
+        let examined = examine(&self.monitor, is_operator, consistency_of(&request));
         examined.await.map(Response::new)
     }
 
     async fn examine_milvus(
         &self,
         request: Request<doctor::ExamineMilvusRequest>,
-    ) -> Answer<doctor::ExamineMilvusResponse> {
-        let coordinator = self.host.coordinator()?;
-        coordinator
-            .barrier()
-            .await
-            .map_err(|error| error.to_grpc())?;
-        let result = self
-            .host
-            .milvus_examination()
-            .result(coordinator, request.get_ref().refresh);
+    ) -> GrpcResult<doctor::ExamineMilvusResponse> {
+        let replica = self.host.member()?;
+        let confirmed = replica.node().barrier(Consistency::Linearizable).await;
+        confirmed.map_err(|error| error.to_grpc())?;
+        let examination = &self.monitor.milvus_examination;
+        let result = examination.result(replica.coordinator().clone(), request.get_ref().refresh);
         Ok(Response::new(result.await))
     }
 }

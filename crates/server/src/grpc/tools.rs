@@ -1,11 +1,14 @@
-//! Responses that any replica gives to Milvus tools: its settings and the names of message channels.
+//! Responses that any replica gives to Milvus tools: its state, its settings and the names of message channels.
 
-use quorate_rpc::proto::milvus::common::KeyValuePair;
+use quorate_rpc::proto::milvus::common::{KeyValuePair, StateCode};
 use quorate_rpc::proto::milvus::internal::ShowConfigurationsResponse;
-use quorate_rpc::proto::milvus::milvus::StringResponse;
+use quorate_rpc::proto::milvus::milvus::{ComponentInfo, ComponentStates, StringResponse};
 use quorate_rpc::status::{self, Code};
 
 use crate::config::Setting;
+use crate::monitor::Condition;
+use crate::monitor::status::health;
+use crate::replica::host::Host;
 
 /// Those of DataCoord's settings that Quorate has. Its own ones tell of files and hosts.
 const SHOWN: &str = "datacoord.";
@@ -48,6 +51,51 @@ fn named(channel: &str) -> StringResponse {
     StringResponse {
         status: Some(status::ok()),
         value: channel.to_owned(),
+    }
+}
+
+/// GetComponentStates, as Milvus's components ask each other.
+pub(super) fn component_states(host: &Host) -> ComponentStates {
+    let (health, replica) = (health(host), host.replica());
+    let node_id = replica.map_or(0, |own| own.identity().node_id.0);
+    let leads = replica.is_some_and(|own| own.node().is_leading());
+    let state_code = match health.condition {
+        // A follower forwards, so a client that knows one address may use any.
+        Condition::Ready => StateCode::Healthy,
+        Condition::WaitingForInit | Condition::Starting | Condition::CatchingUp => {
+            StateCode::Initializing
+        }
+        Condition::Stopping => StateCode::Stopping,
+        Condition::NoQuorum
+        | Condition::NoLeader
+        | Condition::LeaderUnreachable
+        | Condition::Stalled => StateCode::Abnormal,
+    };
+    let role = if leads { "leader" } else { "follower" };
+    let mut extra = vec![
+        ("health", health.condition.name().to_owned()),
+        ("raft_role", role.to_owned()),
+        ("version", env!("CARGO_PKG_VERSION").to_owned()),
+    ];
+    if !health.reason.is_empty() {
+        extra.push(("reason", health.reason.clone()));
+    }
+    if !health.alarms.is_empty() {
+        extra.push(("alarms", health.alarm_lines().join("\n")));
+    }
+    let extra_info = extra.into_iter().map(|(key, value)| KeyValuePair {
+        key: key.to_owned(),
+        value,
+    });
+    ComponentStates {
+        state: Some(ComponentInfo {
+            node_id: i64::try_from(node_id).unwrap_or(i64::MAX),
+            role: "datacoord".to_owned(),
+            state_code: state_code.into(),
+            extra_info: extra_info.collect(),
+        }),
+        subcomponent_states: Vec::new(),
+        status: Some(status::ok()),
     }
 }
 

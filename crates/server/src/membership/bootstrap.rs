@@ -20,7 +20,7 @@ use quorate_rpc::proto::quorate::peer::{HelloRequest, JoinRequest};
 use tokio::time::Instant;
 use tonic::{Code, Status};
 
-use super::changes::must_be_reachable;
+use super::changes::check_reachable;
 use super::existing_backup;
 use crate::replica::host::Host;
 
@@ -91,7 +91,7 @@ pub(crate) async fn init(host: &Arc<Host>, mut members: Vec<Replica>) -> Result<
     let replica = host
         .replica()
         .ok_or_else(|| Status::internal("the replica did not start"))?;
-    let consensus = replica.coordinator().consensus();
+    let consensus = replica.consensus();
     consensus
         .initialize(voters)
         .await
@@ -140,7 +140,7 @@ fn check(members: &[Replica], own_peer: &str) -> Result<usize, Status> {
                 .map_err(|error| Status::invalid_argument(error.to_string()))?;
         }
         if members.len() > 1 {
-            must_be_reachable(&member.peer_address)?;
+            check_reachable(&member.peer_address)?;
         }
         if members[..at]
             .iter()

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_coord::{CoordError, Coordinator};
+use quorate_leadership::ApiError;
 use quorate_meta::feature;
 use quorate_raft_store::{Member, MemberId};
 use quorate_replica::ConsensusError;
@@ -21,6 +21,8 @@ use tokio::sync::MutexGuard;
 use tokio::time::Instant;
 use tonic::Status;
 
+use super::Membership;
+use crate::replica::Replica;
 use crate::replica::host::Host;
 
 /// Deadline of a call to the replica that joins.
@@ -38,29 +40,30 @@ const QUIET_TIMEOUT: Duration = Duration::from_secs(2);
 /// Time between two checks of a condition.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-type Answer<T> = Result<T, Status>;
+type GrpcResult<T> = Result<T, Status>;
 
 fn refused(reason: impl Into<String>) -> Status {
     Status::failed_precondition(reason)
 }
 
 /// Fails while another change is in progress: waiting would only hide that somebody else is at work.
-fn alone(host: &Host) -> Answer<MutexGuard<'_, ()>> {
-    host.changing_members()
+fn alone(members: &Membership) -> GrpcResult<MutexGuard<'_, ()>> {
+    members
+        .changing
         .try_lock()
         .map_err(|_| refused("a membership change is already in progress; wait for it to finish"))
 }
 
 /// The members, unless a change of them is in progress.
-fn settled(consensus: &Consensus) -> Answer<MembershipView> {
+fn settled(consensus: &Consensus) -> GrpcResult<MembershipView> {
     unchanging(consensus.membership_view())
 }
 
 fn told(error: ConsensusError) -> Status {
-    CoordError::from(error).to_grpc()
+    ApiError::from(error).to_grpc()
 }
 
-fn unchanging(group: Result<MembershipView, ConsensusError>) -> Answer<MembershipView> {
+fn unchanging(group: Result<MembershipView, ConsensusError>) -> GrpcResult<MembershipView> {
     let group = group.map_err(told)?;
     if group.changing {
         return Err(refused(
@@ -75,7 +78,7 @@ fn unchanging(group: Result<MembershipView, ConsensusError>) -> Answer<Membershi
 async fn hold(
     consensus: &Consensus,
     condition: impl Fn(&MembershipView) -> Result<(), String>,
-) -> Answer<()> {
+) -> GrpcResult<()> {
     let began = Instant::now();
     let deadline = began + UP_TIMEOUT;
     loop {
@@ -87,7 +90,7 @@ async fn hold(
     }
 }
 
-async fn change(consensus: &Consensus, change: MembershipChange) -> Answer<()> {
+async fn change(consensus: &Consensus, change: MembershipChange) -> GrpcResult<()> {
     let changed = consensus.change_members(change, CHANGE_TIMEOUT).await;
     changed.map_err(not_changed)
 }
@@ -100,7 +103,7 @@ fn not_changed(error: ConsensusError) -> Status {
 }
 
 /// One replica alone gets along with an address that others can't connect to; several don't.
-pub(crate) fn must_be_reachable(address: &str) -> Result<(), Status> {
+pub(crate) fn check_reachable(address: &str) -> Result<(), Status> {
     if quorate_rpc::channel::is_wildcard(address) {
         return Err(Status::invalid_argument(format!(
             "other replicas cannot connect to {address}; specify an address at which they can reach this member, \
@@ -112,28 +115,31 @@ pub(crate) fn must_be_reachable(address: &str) -> Result<(), Status> {
 
 /// The leader's coordinator and the members, locked for a change that puts a member at these addresses.
 fn for_member_at<'a>(
-    host: &'a Host,
+    members: &'a Membership,
     [peer, client]: [&str; 2],
-) -> Answer<(Arc<Coordinator>, MutexGuard<'a, ()>, MembershipView)> {
+) -> GrpcResult<(&'a Replica, MutexGuard<'a, ()>, MembershipView)> {
     for address in [peer, client] {
         check_address(address).map_err(|error| Status::invalid_argument(error.to_string()))?;
     }
-    must_be_reachable(peer)?;
-    let coordinator = host.coordinator()?;
-    coordinator.scope().map_err(|error| error.to_grpc())?;
-    let alone = alone(host)?;
-    let group = settled(coordinator.consensus())?;
-    Ok((coordinator, alone, group))
+    check_reachable(peer)?;
+    let replica = members.host.member()?;
+    replica.node().epoch().map_err(|error| error.to_grpc())?;
+    let alone = alone(members)?;
+    let group = settled(replica.consensus())?;
+    Ok((replica, alone, group))
 }
 
 /// Adds a replica that waits with an empty folder to the cluster. Repeating it is fine: an existing member is only
 /// promoted, if the request says so.
-pub(crate) async fn add(host: &Host, request: AddMemberRequest) -> Answer<AddMemberResponse> {
+pub(crate) async fn add(
+    members: &Membership,
+    request: AddMemberRequest,
+) -> GrpcResult<AddMemberResponse> {
     let addresses = [&*request.peer_address, &*request.client_address];
-    let (coordinator, _alone, group) = for_member_at(host, addresses)?;
-    let consensus = coordinator.consensus();
+    let (replica, _alone, group) = for_member_at(members, addresses)?;
+    let consensus = replica.consensus();
     for member in group.members.values() {
-        must_be_reachable(&member.peer_addr)?;
+        check_reachable(&member.peer_addr)?;
     }
     let known = group
         .members
@@ -141,7 +147,7 @@ pub(crate) async fn add(host: &Host, request: AddMemberRequest) -> Answer<AddMem
         .find(|(_, member)| member.peer_addr == request.peer_address);
     let node = match known {
         Some((node, member)) if member.client_addr == request.client_address => {
-            is_still_there(host, *node, &member.peer_addr).await?;
+            is_still_there(&members.host, *node, &member.peer_addr).await?;
             *node
         }
         Some((node, member)) => {
@@ -152,8 +158,8 @@ pub(crate) async fn add(host: &Host, request: AddMemberRequest) -> Answer<AddMem
         }
         None => {
             // Held so that the feature level does not rise past what the new member supports.
-            let _level = host.feature_level().lock().await;
-            let node = enlist(host, &coordinator, &group, &request).await?;
+            let _level = members.feature_level.lock().await;
+            let node = enlist(&members.host, replica, &group, &request).await?;
             let member = Member {
                 peer_addr: request.peer_address.clone(),
                 client_addr: request.client_address.clone(),
@@ -181,10 +187,10 @@ pub(crate) async fn add(host: &Host, request: AddMemberRequest) -> Answer<AddMem
 /// Gives a waiting replica its identity. Returns its id in the cluster.
 async fn enlist(
     host: &Host,
-    coordinator: &Coordinator,
+    replica: &Replica,
     group: &MembershipView,
     request: &AddMemberRequest,
-) -> Answer<MemberId> {
+) -> GrpcResult<MemberId> {
     let address = &request.peer_address;
     let at_replica = |status: Status| at_replica(address, &status);
     let hello = peer::hello(address, host.options(), CALL_TIMEOUT)
@@ -203,7 +209,7 @@ async fn enlist(
             hello.client_address, request.client_address
         )));
     }
-    let level = coordinator.state().feature_level();
+    let level = replica.node().state().feature_level();
     if hello.feature_level < level {
         return Err(refused(format!(
             "the replica at {address} supports feature levels up to {}, but the cluster is at {level}; upgrade that \
@@ -215,8 +221,9 @@ async fn enlist(
     // its id from an attempt that ended early keeps it; `join` refuses when that was another cluster.
     let node = match hello.node_id {
         0 => {
-            let first = coordinator
-                .scope()
+            let first = replica
+                .node()
+                .epoch()
                 .map_err(|error| error.to_grpc())?
                 .alloc_ids(1)
                 .await
@@ -249,20 +256,20 @@ async fn enlist(
 /// Raises the feature level to the highest one that all members support, if `supported` knows this of each of the
 /// others.
 pub(crate) async fn raise_feature_level(
-    host: &Host,
+    members: &Membership,
     supported: impl Fn(MemberId) -> Option<u32>,
-) -> Answer<()> {
-    let coordinator = host.coordinator()?;
-    let _alone = host.feature_level().lock().await;
-    let group = coordinator.consensus().membership_view().map_err(told)?;
-    let own = coordinator.consensus().node_id();
+) -> GrpcResult<()> {
+    let replica = members.host.member()?;
+    let _alone = members.feature_level.lock().await;
+    let group = replica.consensus().membership_view().map_err(told)?;
+    let own = replica.consensus().node_id();
     let mut others = group.members.keys().filter(|id| **id != own);
     let level = others.try_fold(feature::SUPPORTED, |level, id| {
         Some(level.min(supported(*id)?))
     });
     match level {
         Some(level) if !group.changing => {
-            let raised = coordinator.raise_feature_level(level).await;
+            let raised = replica.admin().raise_feature_level(level).await;
             raised.map_err(|error| error.to_grpc())
         }
         _ => Ok(()),
@@ -271,17 +278,17 @@ pub(crate) async fn raise_feature_level(
 
 /// Gives a learner its vote once it has caught up.
 pub(crate) async fn promote(
-    host: &Host,
+    members: &Membership,
     request: PromoteMemberRequest,
-) -> Answer<PromoteMemberResponse> {
-    let coordinator = host.coordinator()?;
-    coordinator.scope().map_err(|error| error.to_grpc())?;
-    let _alone = alone(host)?;
-    grant_vote(coordinator.consensus(), MemberId(request.node_id)).await?;
+) -> GrpcResult<PromoteMemberResponse> {
+    let replica = members.host.member()?;
+    replica.node().epoch().map_err(|error| error.to_grpc())?;
+    let _alone = alone(members)?;
+    grant_vote(replica.consensus(), MemberId(request.node_id)).await?;
     Ok(PromoteMemberResponse {})
 }
 
-async fn grant_vote(consensus: &Consensus, node: MemberId) -> Answer<()> {
+async fn grant_vote(consensus: &Consensus, node: MemberId) -> GrpcResult<()> {
     let group = settled(consensus)?;
     if !group.members.contains_key(&node) {
         return Err(no_member(node));
@@ -308,14 +315,14 @@ async fn grant_vote(consensus: &Consensus, node: MemberId) -> Answer<()> {
 /// Removes a member. A leader that is to be removed hands over first; the request must then be repeated at its
 /// successor.
 pub(crate) async fn remove(
-    host: &Host,
+    members: &Membership,
     request: RemoveMemberRequest,
-) -> Answer<RemoveMemberResponse> {
+) -> GrpcResult<RemoveMemberResponse> {
     let node = MemberId(request.node_id);
-    let coordinator = host.coordinator()?;
-    let consensus = coordinator.consensus();
-    coordinator.scope().map_err(|error| error.to_grpc())?;
-    let _alone = alone(host)?;
+    let replica = members.host.member()?;
+    let consensus = replica.consensus();
+    replica.node().epoch().map_err(|error| error.to_grpc())?;
+    let _alone = alone(members)?;
     let group = settled(consensus)?;
     if !group.members.contains_key(&node) {
         return Err(no_member(node));
@@ -340,7 +347,7 @@ pub(crate) async fn remove(
         .map_err(|lag| refused(format!("removing node {node} would block writes: {lag}")))?;
     if node == consensus.node_id() {
         let successor = choose(&group, consensus, None).await?;
-        hand_over(&coordinator, successor, "it is being removed").await?;
+        hand_over(replica, successor, "it is being removed").await?;
         return Err(told(ConsensusError::NotLeader {
             hint: group
                 .members
@@ -355,23 +362,23 @@ pub(crate) async fn remove(
 
 /// Changes the addresses of one member in the list of members.
 pub(crate) async fn update(
-    host: &Host,
+    members: &Membership,
     request: UpdateMemberRequest,
-) -> Answer<UpdateMemberResponse> {
+) -> GrpcResult<UpdateMemberResponse> {
     let node = MemberId(request.node_id);
     let moved = Member {
         peer_addr: request.peer_address,
         client_addr: request.client_address,
     };
     let addresses = [&*moved.peer_addr, &*moved.client_addr];
-    let (coordinator, _alone, group) = for_member_at(host, addresses)?;
-    let consensus = coordinator.consensus();
+    let (replica, _alone, group) = for_member_at(members, addresses)?;
+    let consensus = replica.consensus();
     match group.members.get(&node) {
         None => return Err(no_member(node)),
         Some(member) if *member == moved => return Ok(UpdateMemberResponse {}),
         Some(_) => {}
     }
-    let client_address = is_there(host, node, &moved.peer_addr).await?;
+    let client_address = is_there(&members.host, node, &moved.peer_addr).await?;
     if client_address != moved.client_addr {
         return Err(refused(format!(
             "node {node} advertises client address {client_address}, not {}; check quorate.advertise.client",
@@ -386,11 +393,15 @@ pub(crate) async fn update(
 }
 
 /// Records the client address that a member advertises.
-pub(crate) async fn set_client_address(host: &Host, node: MemberId, address: String) -> Answer<()> {
+pub(crate) async fn set_client_address(
+    members: &Membership,
+    node: MemberId,
+    address: String,
+) -> GrpcResult<()> {
     check_address(&address).map_err(|error| Status::invalid_argument(error.to_string()))?;
-    let coordinator = host.coordinator()?;
-    let consensus = coordinator.consensus();
-    let _alone = alone(host)?;
+    let replica = members.host.member()?;
+    let consensus = replica.consensus();
+    let _alone = alone(members)?;
     let listed = settled(consensus)?.members.remove(&node);
     let member = Member {
         client_addr: address.clone(),
@@ -403,8 +414,11 @@ pub(crate) async fn set_client_address(host: &Host, node: MemberId, address: Str
 }
 
 /// Makes this replica call others where they were found, until the list of members changes.
-pub(crate) async fn find(host: &Host, request: FindMembersRequest) -> Answer<FindMembersResponse> {
-    let own = host.coordinator()?.consensus().node_id();
+pub(crate) async fn find(
+    host: &Host,
+    request: FindMembersRequest,
+) -> GrpcResult<FindMembersResponse> {
+    let own = host.member()?.consensus().node_id();
     let mut found = Vec::new();
     for member in request.members {
         let node = MemberId(member.node_id);
@@ -415,13 +429,15 @@ pub(crate) async fn find(host: &Host, request: FindMembersRequest) -> Answer<Fin
             found.push((node, member.peer_address));
         }
     }
-    host.override_peer_addresses(&found);
+    for (node, address) in &found {
+        host.member()?.links().override_address(*node, address);
+    }
     tracing::info!(?found, "found members at new addresses");
     Ok(FindMembersResponse {})
 }
 
 /// Makes sure that a member of this cluster answers at a peer address. Returns its address for clients.
-async fn is_there(host: &Host, node: MemberId, address: &str) -> Answer<String> {
+async fn is_there(host: &Host, node: MemberId, address: &str) -> GrpcResult<String> {
     let hello = peer::hello(address, host.options(), CALL_TIMEOUT)
         .await
         .map_err(|status| at_replica(address, &status))?;
@@ -441,7 +457,7 @@ async fn is_there(host: &Host, node: MemberId, address: &str) -> Answer<String> 
 
 /// Makes sure that the replica at the address of a member is that member. A replica that has lost its folder is a new
 /// one: it lacks what the member has acknowledged.
-async fn is_still_there(host: &Host, node: MemberId, address: &str) -> Answer<()> {
+async fn is_still_there(host: &Host, node: MemberId, address: &str) -> GrpcResult<()> {
     let hello = peer::hello(address, host.options(), CALL_TIMEOUT).await;
     let hello = hello.map_err(|status| {
         let problem = at_replica(address, &status);
@@ -475,12 +491,12 @@ fn at_replica(address: &str, status: &Status) -> Status {
 
 /// Hands leadership to a chosen voter, or to the one whose log is longest.
 pub(crate) async fn transfer(
-    host: &Host,
+    members: &Membership,
     request: TransferLeaderRequest,
-) -> Answer<TransferLeaderResponse> {
-    let coordinator = host.coordinator()?;
-    let consensus = coordinator.consensus();
-    coordinator.scope().map_err(|error| error.to_grpc())?;
+) -> GrpcResult<TransferLeaderResponse> {
+    let replica = members.host.member()?;
+    let consensus = replica.consensus();
+    replica.node().epoch().map_err(|error| error.to_grpc())?;
     let asked = Some(request.node_id).filter(|id| *id != 0).map(MemberId);
     if asked == Some(consensus.node_id()) {
         // It leads already. The answer to an earlier request may have been lost.
@@ -488,19 +504,23 @@ pub(crate) async fn transfer(
             node_id: request.node_id,
         });
     }
-    let _alone = alone(host)?;
+    let _alone = alone(members)?;
     let group = settled(consensus)?;
     let target = choose(&group, consensus, asked).await?;
-    hand_over(&coordinator, target, "an operator requested it").await?;
+    hand_over(replica, target, "an operator requested it").await?;
     Ok(TransferLeaderResponse { node_id: target.0 })
 }
 
 /// Hands leadership to a voter because this replica should not have it. Fails at once while another change of the
 /// members is in progress.
-pub(crate) async fn hand_over_to(host: &Host, successor: MemberId, why: &str) -> Answer<()> {
-    let coordinator = host.coordinator()?;
-    let _alone = alone(host)?;
-    hand_over(&coordinator, successor, why).await
+pub(crate) async fn hand_over_to(
+    members: &Membership,
+    successor: MemberId,
+    why: &str,
+) -> GrpcResult<()> {
+    let replica = members.host.member()?;
+    let _alone = alone(members)?;
+    hand_over(replica, successor, why).await
 }
 
 /// The voter that was asked for, or the one whose log is longest.
@@ -508,7 +528,7 @@ async fn choose(
     group: &MembershipView,
     consensus: &Consensus,
     asked: Option<MemberId>,
-) -> Answer<MemberId> {
+) -> GrpcResult<MemberId> {
     let target = asked
         .or_else(|| consensus.successor())
         .ok_or_else(|| refused("there is no other voter to transfer leadership to"))?;
@@ -530,10 +550,10 @@ async fn choose(
 
 /// Continues if its caller gives up: a leader that has stopped serving and never hands over serves nobody, and nobody
 /// else is elected.
-async fn hand_over(coordinator: &Arc<Coordinator>, target: MemberId, why: &str) -> Answer<()> {
-    coordinator.consensus().explain_handover(why);
-    let coordinator = coordinator.clone();
-    let handing = async move { step_down(&coordinator, target).await };
+async fn hand_over(replica: &Arc<Replica>, target: MemberId, why: &str) -> GrpcResult<()> {
+    replica.consensus().explain_handover(why);
+    let replica = replica.clone();
+    let handing = async move { step_down(&replica, target).await };
     match tokio::spawn(quorate_runtime::tasks::run_once("hand-over", handing)).await {
         Ok(Some(handed)) => handed,
         _ => Err(Status::internal(
@@ -542,8 +562,8 @@ async fn hand_over(coordinator: &Arc<Coordinator>, target: MemberId, why: &str) 
     }
 }
 
-async fn step_down(coordinator: &Coordinator, target: MemberId) -> Answer<()> {
-    let consensus = coordinator.consensus();
+async fn step_down(replica: &Replica, target: MemberId) -> GrpcResult<()> {
+    let consensus = replica.consensus();
     let behind = |progress| refused(format!("node {target} is behind: {progress}"));
     consensus
         .wait_caught_up(target, CATCH_UP_TIMEOUT)
@@ -553,7 +573,7 @@ async fn step_down(coordinator: &Coordinator, target: MemberId) -> Answer<()> {
     // A voter that lacks entries would refuse to lead, and there would be no leader for a while. So the loops end
     // first, and all that was proposed reaches that voter.
     let quiet = async {
-        while coordinator.is_leading() {
+        while replica.node().is_leading() {
             tokio::time::sleep(POLL_INTERVAL).await;
         }
     };

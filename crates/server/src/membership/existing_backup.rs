@@ -3,8 +3,8 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
+use quorate_admin::alarm::Alarm;
 use quorate_backup::Target;
-use quorate_coord::alarm::Alarm;
 
 use crate::config::Config;
 use crate::replica::host::Host;

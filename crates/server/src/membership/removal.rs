@@ -19,16 +19,14 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Waits until others report that this member was removed. Returns the reason.
 pub(crate) async fn wait_removed(host: &Host) -> String {
+    let replica = host.wait_replica().await;
     let mut tick = tokio::time::interval(INTERVAL);
     loop {
         tick.tick().await;
-        let Some(replica) = host.replica() else {
-            continue;
-        };
         if replica.leaderless_for() < SILENCE {
             continue;
         }
-        let Some(index) = ask(&replica).await else {
+        let Some(index) = ask(replica).await else {
             continue;
         };
         let own = replica.identity();
@@ -46,7 +44,7 @@ pub(crate) async fn wait_removed(host: &Host) -> String {
 
 /// Log index of the membership without this member, if anybody knows one.
 async fn ask(replica: &Replica) -> Option<u64> {
-    let (last_log_term, last_log_index) = replica.coordinator().consensus().last_log();
+    let (last_log_term, last_log_index) = replica.consensus().last_log();
     let request = StandingRequest {
         route: None,
         last_log_term,

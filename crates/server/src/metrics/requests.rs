@@ -1,15 +1,64 @@
-//! Counts client requests and failures by method. A forwarded request is counted on the follower, not again on the
-//! leader.
+//! Request metrics: the count by method and status code, and the latency by method. A forwarded request is recorded on
+//! the follower that received it, and not again on the leader.
 
 use std::collections::HashMap;
-use std::pin::Pin;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, LazyLock};
-use std::task::{Context, Poll};
+use std::sync::{Arc, LazyLock, OnceLock};
+use std::time::Instant;
 
-use http::HeaderMap;
+use futures::TryFutureExt;
+use http::{Request, Response};
+use quorate_rpc::access::Allowed;
+use quorate_rpc::middleware::{Handling, HttpService, Middleware, defer, pass};
 use quorate_rpc::{Call, headers};
-use tower::{Layer, Service};
+use quorate_runtime::metrics::{
+    Counter, Histogram, HistogramSeries, Label, Metric, Publisher, SECONDS, declare,
+};
+use tonic::Code;
+use tonic::body::Body;
+
+declare! {
+    pub(crate) static METRICS;
+
+    static REQUESTS: Counter<2> = Counter::new(Metric {
+        name: "quorate_requests_total",
+        text: "Client requests by method and gRPC status code",
+        publisher: Publisher::Replica,
+        unit: "requests",
+        question: "How many [requests](#requests) do clients send, and how many fail?",
+        labels: [Label::open(&["method"]), Label::open(&["code"])],
+    });
+
+    static REQUEST_SECONDS: Histogram<1> = Histogram::new(&SECONDS, Metric {
+        name: "quorate_request_seconds",
+        text: "Time from a client request's arrival until its response begins",
+        publisher: Publisher::Replica,
+        unit: "seconds",
+        question: "How long do [requests](#requests) take?",
+        labels: [Label::open(&["method"])],
+    });
+}
+
+/// The gRPC status codes by number, spelled as in etcd's metrics.
+const CODES: [&str; 17] = [
+    "OK",
+    "Canceled",
+    "Unknown",
+    "InvalidArgument",
+    "DeadlineExceeded",
+    "NotFound",
+    "AlreadyExists",
+    "PermissionDenied",
+    "ResourceExhausted",
+    "FailedPrecondition",
+    "Aborted",
+    "OutOfRange",
+    "Unimplemented",
+    "Internal",
+    "Unavailable",
+    "DataLoss",
+    "Unauthenticated",
+];
 
 /// The methods, by the numbers that stand for them.
 static METHODS: LazyLock<Methods> = LazyLock::new(Methods::new);
@@ -17,7 +66,7 @@ static METHODS: LazyLock<Methods> = LazyLock::new(Methods::new);
 struct Methods {
     names: Vec<&'static str>,
     by_name: HashMap<&'static str, MethodId>,
-    by_path: HashMap<&'static str, MethodId>,
+    by_path: HashMap<&'static str, (MethodId, &'static Call)>,
 }
 
 /// A method, as a number that only this process knows.
@@ -39,7 +88,9 @@ impl Methods {
             if id == next {
                 all.names.push(name);
             }
-            all.by_path.insert(call.path, id);
+            if call.open_to != Allowed::Replicas {
+                all.by_path.insert(call.path, (id, call));
+            }
         }
         all
     }
@@ -62,125 +113,137 @@ impl MethodId {
 }
 
 #[derive(Debug, Default)]
-struct Counts {
-    calls: AtomicU64,
-    errors: AtomicU64,
+struct MethodMetrics {
+    by_code: [AtomicU64; CODES.len()],
+    /// Registered on first use, so that unused methods have no series.
+    seconds: OnceLock<HistogramSeries>,
 }
 
-/// Clients' calls since this process was started.
+/// The requests that clients have sent since this process started.
 #[derive(Debug)]
-pub(crate) struct CallCounts(Vec<Counts>);
+pub(crate) struct RequestMetrics(Vec<MethodMetrics>);
 
-impl Default for CallCounts {
+impl Default for RequestMetrics {
     fn default() -> Self {
-        Self(METHODS.names.iter().map(|_| Counts::default()).collect())
+        Self(
+            METHODS
+                .names
+                .iter()
+                .map(|_| MethodMetrics::default())
+                .collect(),
+        )
     }
 }
 
-impl CallCounts {
-    /// Calls of each method, and how many of them failed.
+impl RequestMetrics {
+    /// The count of each method's requests, by status code.
+    fn counts(&self) -> impl Iterator<Item = (MethodId, [u64; CODES.len()])> {
+        let load = |count: &AtomicU64| count.load(Ordering::Relaxed);
+        let methods = (0..).zip(&self.0);
+        methods.map(move |(id, method)| (MethodId(id), method.by_code.each_ref().map(load)))
+    }
+
+    /// Each method's requests, and how many of them failed.
     pub(crate) fn sums(&self) -> Vec<(MethodId, u64, u64)> {
-        let sums = (0..).zip(&self.0).map(|(id, counts)| {
-            let calls = counts.calls.load(Ordering::Relaxed);
-            (MethodId(id), calls, counts.errors.load(Ordering::Relaxed))
+        let sums = self.counts().map(|(id, [ok, failures @ ..])| {
+            let failed: u64 = failures.iter().sum();
+            (id, ok + failed, failed)
         });
         sums.collect()
     }
 
-    /// Counts a call of the method at this path that was answered past the [layer](CountLayer).
-    pub(crate) fn count(&self, path: &str, has_failed: bool) {
-        if let Some(id) = METHODS.by_path.get(path) {
-            self.add(*id, has_failed);
+    /// Copies the counts to the metrics recorder, for a scrape.
+    pub(crate) fn publish(&self) {
+        for (id, counts) in self.counts() {
+            for (code, count) in CODES
+                .into_iter()
+                .zip(counts)
+                .filter(|(_, count)| *count > 0)
+            {
+                REQUESTS.with([id.name(), code]).absolute(count);
+            }
         }
     }
 
-    fn add(&self, id: MethodId, has_failed: bool) {
-        if let Some(counts) = self.0.get(usize::from(id.0)) {
-            counts.calls.fetch_add(1, Ordering::Relaxed);
-            let errors = u64::from(has_failed);
-            counts.errors.fetch_add(errors, Ordering::Relaxed);
-        }
+    /// Starts timing a request. `None`: the path is not a method for clients.
+    pub(crate) fn start(self: &Arc<Self>, path: &str) -> Option<RequestTimer> {
+        let (id, call) = *METHODS.by_path.get(path)?;
+        Some(RequestTimer {
+            metrics: self.clone(),
+            id,
+            // A watch or a lock waits for as long as its client wants.
+            began: (!call.is_open_ended()).then(Instant::now),
+            code: Some(Code::Cancelled),
+        })
     }
 }
 
-/// A call that is being answered. If its caller gives up before that, it has failed.
-struct Pending {
-    counts: Arc<CallCounts>,
-    /// None: it does not count.
-    id: Option<MethodId>,
+/// Records a request when it is dropped: as canceled, unless it has finished.
+pub(crate) struct RequestTimer {
+    metrics: Arc<RequestMetrics>,
+    id: MethodId,
+    began: Option<Instant>,
+    code: Option<Code>,
 }
 
-impl Pending {
-    /// `told` are the headers of the answer.
-    fn end(mut self, told: &HeaderMap) {
-        let Some(id) = self.id.take() else {
+impl RequestTimer {
+    /// Records the request with this status code. `None` records nothing, because it is recorded elsewhere.
+    pub(crate) fn finish(mut self, code: Option<Code>) {
+        self.code = code;
+    }
+}
+
+impl Drop for RequestTimer {
+    fn drop(&mut self) {
+        let method = self.metrics.0.get(usize::from(self.id.0));
+        let Some((code, method)) = self.code.zip(method) else {
             return;
         };
-        let has_failed = told.get("grpc-status").is_some_and(|code| code != "0");
-        // Who is only told where the leader is calls there.
-        if !(has_failed && told.contains_key(headers::LEADER)) {
-            self.counts.add(id, has_failed);
+        method.by_code[code as usize].fetch_add(1, Ordering::Relaxed);
+        if let Some(began) = self.began {
+            let series = method
+                .seconds
+                .get_or_init(|| REQUEST_SECONDS.with([self.id.name()]));
+            series.record(began.elapsed().as_secs_f64());
         }
     }
 }
 
-impl Drop for Pending {
-    fn drop(&mut self) {
-        if let Some(id) = self.id {
-            self.counts.add(id, true);
-        }
-    }
+/// The status code in a response's headers. `None` for a redirect: the client repeats that request at the leader.
+fn code_of(response: &Response<Body>) -> Option<Code> {
+    let headers = response.headers();
+    let code = match headers.get("grpc-status") {
+        Some(code) => Code::from_bytes(code.as_bytes()),
+        None if response.status().is_success() => Code::Ok,
+        None => Code::Unknown,
+    };
+    (code == Code::Ok || !headers.contains_key(headers::LEADER)).then_some(code)
 }
 
-/// The layer. It goes around the check of callers, so that refused calls count, too.
+/// Records the requests on the regular path. A port has this layer twice. The outer one also sees the requests that are
+/// rejected under overload, and the inner one sees JSON requests after their conversion to gRPC.
 #[derive(Clone)]
-pub(crate) struct CountLayer(pub(crate) Arc<CallCounts>);
+pub(crate) struct MetricsLayer(pub(crate) Arc<RequestMetrics>);
 
-impl<S> Layer<S> for CountLayer {
-    type Service = Counted<S>;
-
-    fn layer(&self, inner: S) -> Counted<S> {
-        Counted {
-            inner,
-            counts: self.0.clone(),
-        }
-    }
-}
-
-/// The service of [`CountLayer`].
+/// Marks a request that the outer layer records.
 #[derive(Clone)]
-pub(crate) struct Counted<S> {
-    inner: S,
-    counts: Arc<CallCounts>,
-}
+struct Timed;
 
-impl<S, B, R> Service<http::Request<B>> for Counted<S>
-where
-    S: Service<http::Request<B>, Response = http::Response<R>>,
-    S::Future: Send + 'static,
-{
-    type Response = S::Response;
-    type Error = S::Error;
-    type Future =
-        Pin<Box<dyn Future<Output = Result<http::Response<R>, S::Error>> + Send + 'static>>;
+quorate_rpc::impl_layer!(MetricsLayer);
 
-    fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
-        self.inner.poll_ready(cx)
-    }
-
-    fn call(&mut self, request: http::Request<B>) -> Self::Future {
-        let is_forwarded = request.headers().contains_key(headers::FORWARDED);
-        let id = METHODS.by_path.get(request.uri().path()).copied();
-        let pending = Pending {
-            counts: self.counts.clone(),
-            id: id.filter(|_| !is_forwarded),
-        };
-        let answering = self.inner.call(request);
-        Box::pin(async move {
-            let response = answering.await?;
-            pending.end(response.headers());
-            Ok(response)
-        })
+impl Middleware for MetricsLayer {
+    fn call<S: HttpService>(&self, inner: &mut S, mut request: Request<Body>) -> Handling<S> {
+        let is_recorded_elsewhere = request.extensions().get::<Timed>().is_some()
+            || request.headers().contains_key(headers::FORWARDED);
+        if !is_recorded_elsewhere && let Some(timer) = self.0.start(request.uri().path()) {
+            request.extensions_mut().insert(Timed);
+            return defer(
+                inner
+                    .call(request)
+                    .inspect_ok(|response| timer.finish(code_of(response))),
+            );
+        }
+        pass(inner, request)
     }
 }
 
@@ -189,8 +252,7 @@ mod tests {
     #![allow(clippy::unwrap_used)]
     use std::convert::Infallible;
 
-    use http::{Request, Response};
-    use tower::ServiceExt;
+    use tower::{Layer, Service, ServiceExt};
 
     use super::*;
 
@@ -201,21 +263,24 @@ mod tests {
         asked: &'static str,
         told: &'static [(&'static str, &'static str)],
     ) -> (u64, u64) {
-        let counts = Arc::new(CallCounts::default());
-        let inner = tower::service_fn(move |_: Request<()>| async move {
-            let mut answer = Response::new(());
+        let counts = Arc::new(RequestMetrics::default());
+        let inner = tower::service_fn(move |_: Request<Body>| async move {
+            let mut answer = Response::new(Body::empty());
             for (name, value) in told {
                 answer.headers_mut().insert(*name, value.parse().unwrap());
             }
             Ok::<_, Infallible>(answer)
         });
-        let request = Request::post(PUT).header(asked, "1").body(()).unwrap();
-        let service = CountLayer(counts.clone()).layer(inner);
+        let request = Request::post(PUT)
+            .header(asked, "1")
+            .body(Body::empty())
+            .unwrap();
+        let service = MetricsLayer(counts.clone()).layer(inner);
         service.oneshot(request).await.unwrap();
         sum_of(&counts)
     }
 
-    fn sum_of(counts: &CallCounts) -> (u64, u64) {
+    fn sum_of(counts: &RequestMetrics) -> (u64, u64) {
         let put = MethodId::named("KV/Put").unwrap();
         assert_eq!(put.name(), "KV/Put");
         let sums = counts.sums();
@@ -235,12 +300,12 @@ mod tests {
 
     #[test]
     fn a_call_whose_caller_gives_up_has_failed() {
-        let counts = Arc::new(CallCounts::default());
-        let inner = tower::service_fn(|_: Request<()>| {
-            std::future::pending::<Result<Response<()>, Infallible>>()
+        let counts = Arc::new(RequestMetrics::default());
+        let inner = tower::service_fn(|_: Request<Body>| {
+            std::future::pending::<Result<Response<Body>, Infallible>>()
         });
-        let mut service = CountLayer(counts.clone()).layer(inner);
-        drop(service.call(Request::post(PUT).body(()).unwrap()));
+        let mut service = MetricsLayer(counts.clone()).layer(inner);
+        drop(service.call(Request::post(PUT).body(Body::empty()).unwrap()));
         assert_eq!(sum_of(&counts), (1, 1));
     }
 }

@@ -19,8 +19,8 @@ const LAST_VERIFY: Duration = Duration::from_secs(10);
 const FIRST_VERIFY: Duration = Duration::from_secs(600);
 
 /// Waits until a majority of the voters agrees on another state than this replica's.
-pub(super) async fn wait_outvoted(host: &Host, replica: &Replica) -> String {
-    let consensus = replica.coordinator().consensus();
+pub(super) async fn wait_diverged(host: &Host, replica: &Replica) -> String {
+    let consensus = replica.consensus();
     let mut disputed = false;
     let mut tick = tokio::time::interval(COMPARE_INTERVAL);
     loop {
@@ -29,7 +29,7 @@ pub(super) async fn wait_outvoted(host: &Host, replica: &Replica) -> String {
         let quorum = (voters.len() + usize::from(consensus.is_voter())) / 2 + 1;
         let heard = voters
             .iter()
-            .filter_map(|voter| replica.health().heard(voter.id));
+            .filter_map(|voter| replica.health().report_of(voter.id));
         let (marks, row_hashes): (Vec<Vec<StateMark>>, Vec<Vec<StateMark>>) =
             heard.map(|heard| (heard.marks, heard.row_hashes)).unzip();
         let state = consensus.store();
@@ -59,7 +59,7 @@ pub(super) async fn wait_outvoted(host: &Host, replica: &Replica) -> String {
 }
 
 /// Checks every file from time to time. Ends when one is damaged.
-pub(super) async fn wait_unsound(host: &Host, replica: &Arc<Replica>) -> String {
+pub(super) async fn wait_corrupt(host: &Host, replica: &Arc<Replica>) -> String {
     let interval = host.config().disk.scrub_interval;
     let mut pause = interval.min(FIRST_VERIFY);
     // Ends the reading when this is dropped.
@@ -69,7 +69,7 @@ pub(super) async fn wait_unsound(host: &Host, replica: &Arc<Replica>) -> String 
         tokio::time::sleep(pause).await;
         pause = interval;
         // A check keeps files that would otherwise be deleted.
-        if !replica.health().has_room() {
+        if !replica.health().has_disk_space() {
             continue;
         }
         let (checked, cancel) = (replica.clone(), ended.clone());
@@ -81,7 +81,7 @@ pub(super) async fn wait_unsound(host: &Host, replica: &Arc<Replica>) -> String 
                 return reason;
             }
             // The state is sound, and a new snapshot is made from it.
-            Ok(Found::DamagedSnapshot) => replica.coordinator().consensus().renew_snapshot().await,
+            Ok(Found::DamagedSnapshot) => replica.consensus().renew_snapshot().await,
             Ok(Found::Nothing) => {}
             Err(error) => tracing::error!(%error, "the table integrity check panicked"),
         }
@@ -89,7 +89,7 @@ pub(super) async fn wait_unsound(host: &Host, replica: &Arc<Replica>) -> String 
 }
 
 /// After a failure has stopped this replica: the damage that caused it, if any. Then no other start helps.
-pub(crate) async fn damaged(host: &Arc<Host>) -> Option<String> {
+pub(crate) async fn find_corruption(host: &Arc<Host>) -> Option<String> {
     let checked = host.clone();
     let until = std::time::Instant::now() + LAST_VERIFY;
     let found = tokio::task::spawn_blocking(move || {
@@ -133,7 +133,7 @@ fn damage(name: &str, checked: Result<(), ScrubError>) -> Option<String> {
 
 /// Reads all of log, state and snapshot from the disk.
 fn scrub(replica: &Replica, cancel: &CancellationToken) -> Found {
-    let state = replica.coordinator().consensus().store();
+    let state = replica.consensus().store();
     let started = std::time::Instant::now();
     let mut pace = background_pace(|| !cancel.is_cancelled());
     let found = damage("log", replica.log().scrub(&mut pace))

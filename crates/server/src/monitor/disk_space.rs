@@ -12,7 +12,7 @@ use nix::sys::statvfs::statvfs;
 use super::{Host, Replica};
 use crate::config::DiskConfig;
 use crate::metrics;
-use crate::replica::disk::DiskRoom;
+use crate::replica::disk::DiskSpace;
 
 const INTERVAL: Duration = Duration::from_millis(250);
 const RESERVE: &str = "reserve";
@@ -42,14 +42,14 @@ fn give_up(path: &Path) -> io::Result<()> {
 }
 
 /// Bytes that can still be written below a folder, as far as that is known.
-pub(crate) fn room_left(folder: &Path) -> u64 {
+pub(crate) fn free_bytes_in(folder: &Path) -> u64 {
     free(folder).unwrap_or(0)
 }
 
 /// Waits until there is clearly more room below a folder than `left`, but not for long.
-pub(crate) async fn wait_more_room(folder: &Path, left: u64) {
+pub(crate) async fn wait_for_disk_space(folder: &Path, left: u64) {
     let grows = async {
-        while room_left(folder) < left.saturating_add(MORE) {
+        while free_bytes_in(folder) < left.saturating_add(MORE) {
             tokio::time::sleep(INTERVAL).await;
         }
     };
@@ -76,9 +76,9 @@ pub(crate) fn prepare_reserve(folder: &Path, config: &DiskConfig) {
 }
 
 /// Measures the free room once, and makes or deletes the reserve.
-fn look(folder: &Path, was: DiskRoom, config: &DiskConfig) -> io::Result<(DiskRoom, u64)> {
+fn look(folder: &Path, was: DiskSpace, config: &DiskConfig) -> io::Result<(DiskSpace, u64)> {
     let path = folder.join(RESERVE);
-    let was = DiskRoom {
+    let was = DiskSpace {
         reserve: path.exists(),
         ..was
     };
@@ -104,7 +104,7 @@ fn look(folder: &Path, was: DiskRoom, config: &DiskConfig) -> io::Result<(DiskRo
     Ok((room, left))
 }
 
-fn tell(folder: &Path, was: DiskRoom, room: DiskRoom, left: u64, config: &DiskConfig) {
+fn tell(folder: &Path, was: DiskSpace, room: DiskSpace, left: u64, config: &DiskConfig) {
     let mib = |bytes: u64| bytes >> 20;
     if room.low && !was.low {
         tracing::warn!(
@@ -125,14 +125,14 @@ pub(super) async fn watch(host: &Host, replica: &Replica) -> Infallible {
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
         tick.tick().await;
-        let was = replica.health().room.lock().0;
+        let was = replica.health().space.lock().0;
         let (path, config) = (folder.clone(), host.config().disk.clone());
         // A disk may hang in any call.
         let looked = tokio::task::spawn_blocking(move || look(&path, was, &config)).await;
         match looked.map_err(io::Error::other).and_then(|looked| looked) {
             Ok((room, left)) => {
                 tell(&folder, was, room, left, &host.config().disk);
-                *replica.health().room.lock() = (room, left);
+                *replica.health().space.lock() = (room, left);
                 metrics::disk_space(left, room.low);
             }
             Err(error) => tracing::debug!(%error, "cannot determine the free disk space"),

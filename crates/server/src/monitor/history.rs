@@ -5,7 +5,7 @@
 
 mod busiest;
 mod ring;
-mod sampler;
+pub(super) mod sampler;
 mod trend;
 
 use std::sync::Arc;
@@ -17,8 +17,6 @@ use quorate_rpc::proto::quorate::peer::Measures;
 
 use ring::{Ring, Sample};
 use trend::Fall;
-
-pub(crate) use sampler::watch;
 
 /// Time between two samples.
 const INTERVAL: Duration = Duration::from_secs(10);
@@ -51,7 +49,7 @@ impl History {
     }
 
     /// The answer to a request.
-    pub(crate) fn tell(&self, request: &GetHistoryRequest) -> GetHistoryResponse {
+    pub(crate) fn query(&self, request: &GetHistoryRequest) -> GetHistoryResponse {
         let points = match request.points {
             0 => POINTS,
             points => points as usize,
@@ -62,7 +60,7 @@ impl History {
             0 => request.since_ms,
             seconds => newest_ms.saturating_sub(seconds.saturating_mul(1000)),
         };
-        ring.tell(since_ms.max(request.since_ms), points)
+        ring.query(since_ms.max(request.since_ms), points)
     }
 
     /// How many milliseconds it takes until so many bytes of the disk's free room are gone, and how many go in a day.

@@ -20,20 +20,20 @@ pub(super) async fn watch(host: &Host, replica: &Replica) -> Infallible {
             continue;
         };
         metrics::log_size(stats.entries, stats.bytes);
-        let has_room = replica.health().has_room();
-        let limit = if has_room { limit } else { 0 };
+        let has_disk_space = replica.health().has_disk_space();
+        let limit = if has_disk_space { limit } else { 0 };
         if stats.bytes <= limit {
             continue;
         }
         let kept_from = replica.log().index_within(limit / 2).unwrap_or(0);
-        let consensus = replica.coordinator().consensus();
+        let consensus = replica.consensus();
         // Only applied entries are purged.
         let applied = consensus.store().applied().index().unwrap_or(0);
         let upto = kept_from.saturating_sub(1).min(applied);
         if upto < stats.first {
             continue;
         }
-        match consensus.shorten_log(upto, has_room).await {
+        match consensus.shorten_log(upto, has_disk_space).await {
             // Followers that are further behind must not hold the log any longer.
             Ok(given_up) => {
                 replica.log_floor().send_replace(given_up + 1);

@@ -4,9 +4,10 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
-use quorate_coord::alarm::Alarm;
+use quorate_admin::alarm::Alarm;
 use quorate_rpc::proto::quorate::admin::PeerStatus;
 
+use super::status::health_without_alarms;
 use super::{Condition, Host, Replica};
 
 const INTERVAL: Duration = Duration::from_millis(500);
@@ -52,7 +53,7 @@ pub(super) async fn watch(host: &Host, replica: &Replica) -> Infallible {
 
 /// A member that is only down raises no alarm: `quorate status` shows it.
 fn unreachable(host: &Host, replica: &Replica) -> Option<String> {
-    let health = host.health_within();
+    let health = health_without_alarms(host);
     if health.condition == Condition::LeaderUnreachable {
         return Some(health.reason);
     }
@@ -68,7 +69,7 @@ fn unreachable(host: &Host, replica: &Replica) -> Option<String> {
 }
 
 fn too_slow(host: &Host, replica: &Replica) -> Option<String> {
-    let voters = replica.coordinator().consensus().other_voters().into_iter();
+    let voters = replica.consensus().other_voters().into_iter();
     let contacts =
         voters.filter_map(|voter| Some((voter.id, replica.links().peer(voter.id)?.contact())));
     let connected = contacts.filter(|(_, contact)| contact.is_connected);

@@ -6,9 +6,9 @@ use std::pin::pin;
 use std::time::Duration;
 
 use futures::StreamExt;
-use quorate_coord::alarm::Alarm;
+use quorate_admin::alarm::Alarm;
 
-use super::Replica;
+use super::{Host, Replica};
 
 const INTERVAL: Duration = Duration::from_secs(30);
 /// Interval while it fails.
@@ -18,11 +18,11 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 /// The folder that is listed as a test; where nothing is stored yet it is empty.
 const FOLDER: &str = "insert_log";
 
-pub(super) async fn watch(replica: &Replica) -> Infallible {
+pub(super) async fn watch(host: &Host, replica: &Replica) -> Infallible {
     let Some(store) = replica.coordinator().objects() else {
         return std::future::pending().await;
     };
-    let alarms = replica.coordinator().alarms();
+    let alarms = host.alarms();
     loop {
         let mut list = store.list(FOLDER);
         let mut first = pin!(list.next());

@@ -6,6 +6,7 @@ use std::time::Duration;
 use quorate_meta::pb::Outage;
 use quorate_raft_store::MemberId;
 use quorate_rpc::proto::quorate::peer::ServiceGap;
+use quorate_runtime::millis;
 
 use super::Replica;
 
@@ -20,7 +21,7 @@ const REPORTED_MS: std::ops::Range<u64> = 2_000..60_000;
 
 /// Updates this replica's last gap; to be called every second.
 pub(super) fn observe(replica: &Replica) {
-    let node = replica.coordinator().node();
+    let node = replica.node();
     let (now_ms, served_ago) = (node.clocks_ms(), replica.served_ago());
     let mut gap = replica.health().last_gap.lock().clone().unwrap_or_else(|| {
         let state = node.state();
@@ -35,7 +36,7 @@ pub(super) fn observe(replica: &Replica) {
     match served_ago {
         Some(ago) if ago < GAP_MIN && gap.until_ms == 0 => gap.until_ms = now_ms,
         Some(ago) if ago >= GAP_MIN && gap.until_ms != 0 => {
-            let ago_ms = u64::try_from(ago.as_millis()).unwrap_or(u64::MAX);
+            let ago_ms = millis(ago);
             gap = ServiceGap {
                 from_ms: now_ms.saturating_sub(ago_ms),
                 ..ServiceGap::default()
@@ -55,18 +56,18 @@ pub(super) fn observe(replica: &Replica) {
 /// The outage that has just ended, if there is one.
 pub(super) fn just_ended(replica: &Replica) -> Option<Outage> {
     let own = replica.health().last_gap.lock().clone()?;
-    let now_ms = replica.coordinator().node().clocks_ms();
+    let now_ms = replica.node().clocks_ms();
     if !REPORTED_MS.contains(&now_ms.saturating_sub(own.until_ms)) {
         return None;
     }
-    let others = replica.health().told().into_values();
+    let others = replica.health().peer_reports().into_values();
     let mut gaps: Vec<ServiceGap> = others
         .filter_map(|(_, told)| told.last_gap.clone())
         .collect();
     let until_ms = own.until_ms;
     gaps.push(own);
     let common = common_gap(&gaps, until_ms)?;
-    let members = replica.coordinator().consensus().members();
+    let members = replica.consensus().members();
     let is_missing = |id: &MemberId| common.is_from_log || common.missing.contains(&id.0);
     let missing = members.iter().filter(|(id, _)| is_missing(id));
     let missing = missing.map(|(id, member)| format!("replica {id} at {}", member.client_addr));

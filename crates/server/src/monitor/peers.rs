@@ -10,8 +10,9 @@ use quorate_replica::transport::MemberLinks;
 use quorate_rpc::proto::quorate::peer::{self, HealthResponse};
 use tokio::time::Instant;
 
-use super::{Heard, Replica};
+use super::Replica;
 use crate::replica::disk::DiskState;
+use crate::replica::health::PeerReport;
 
 const INTERVAL: Duration = Duration::from_secs(1);
 const TIMEOUT: Duration = Duration::from_millis(900);
@@ -24,8 +25,8 @@ fn mark(told: &peer::StateMark) -> Option<StateMark> {
 }
 
 /// The answer of a replica. `applied` is the last entry applied here before it was asked.
-fn heard(answer: HealthResponse, applied: u64) -> Heard {
-    Heard {
+fn report_of(answer: HealthResponse, applied: u64) -> PeerReport {
+    PeerReport {
         at: Instant::now(),
         applied,
         disk: DiskState {
@@ -39,12 +40,12 @@ fn heard(answer: HealthResponse, applied: u64) -> Heard {
         feature_level: answer.feature_level,
         acknowledged: (answer.acknowledged_term, answer.acknowledged_index),
         stalled: answer.stalled,
-        told: Arc::new(answer),
+        response: Arc::new(answer),
     }
 }
 
 pub(super) async fn watch(replica: &Replica) -> Infallible {
-    let consensus = replica.coordinator().consensus();
+    let consensus = replica.consensus();
     let mut tick = tokio::time::interval(INTERVAL);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let mut connected = 0;
@@ -63,7 +64,7 @@ pub(super) async fn watch(replica: &Replica) -> Infallible {
         if !is_due && connected <= before {
             continue;
         }
-        let applied = replica.coordinator().applied_index();
+        let applied = replica.node().applied_index();
         let asked = links.iter().map(async |(id, peer)| {
             let answer = async { peer.first_link(TIMEOUT).await?.health(TIMEOUT).await };
             (*id, answer.await)
@@ -80,7 +81,7 @@ pub(super) async fn watch(replica: &Replica) -> Infallible {
                 replica.clocks().set_member_clock(*id, answer.wall_ms);
             }
         }
-        replica.coordinator().node().check_clocks();
+        replica.node().check_clocks();
         let mut peers = replica.health().peers.lock();
         let mut silent = replica.health().silent.lock();
         peers.retain(|id, _| links.contains_key(id));
@@ -88,7 +89,7 @@ pub(super) async fn watch(replica: &Replica) -> Infallible {
             match answer {
                 Ok(answer) => {
                     silent.remove(&id);
-                    peers.insert(id, heard(answer, applied));
+                    peers.insert(id, report_of(answer, applied));
                 }
                 // Its last answer is still used for a while.
                 Err(_) => {
@@ -102,7 +103,7 @@ pub(super) async fn watch(replica: &Replica) -> Infallible {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::monitor::ReplicaHealth;
+    use crate::replica::health::ReplicaHealth;
 
     #[test]
     fn a_leader_whose_entries_are_committed_has_its_quorum_whatever_it_said_before() {
@@ -111,7 +112,7 @@ mod tests {
             leaderless: true,
             ..Default::default()
         };
-        health.peers.lock().insert(leader, heard(answer, 7));
+        health.peers.lock().insert(leader, report_of(answer, 7));
         assert!(health.is_leaderless(leader, 7));
         assert!(!health.is_leaderless(leader, 8));
     }

@@ -5,12 +5,13 @@ use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::time::Duration;
 
-use quorate_coord::service::trail_text;
+use quorate_admin::trail_text;
 use quorate_meta::pb::{AlarmNote, NoteReplicas, ReplicaNote};
 use quorate_raft_store::MemberId;
 use tokio::time::Instant;
 
-use super::{HEARD, Host, Replica, outage};
+use super::{Host, Replica, outage, status};
+use crate::replica::health::REPORT_TTL;
 
 const INTERVAL: Duration = Duration::from_secs(1);
 /// An alarm is over when it has been off for this long. A new leader does not know at once of all that are on.
@@ -65,16 +66,15 @@ impl RecentAlarms {
 }
 
 pub(super) async fn watch(host: &Host, replica: &Replica) -> Infallible {
-    let coordinator = replica.coordinator();
     let (mut term, mut alarms) = (None, RecentAlarms::default());
     let mut tick = tokio::time::interval(INTERVAL);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
         tick.tick().await;
         outage::observe(replica);
-        let led = coordinator.node().serving_term();
+        let led = replica.node().serving_term();
         if led != term {
-            let state = coordinator.state();
+            let state = replica.node().state();
             alarms = RecentAlarms::of_notes(state.noted_replicas(), Instant::now());
             term = led;
         }
@@ -86,7 +86,8 @@ pub(super) async fn watch(host: &Host, replica: &Replica) -> Infallible {
         };
         let outage = outage::just_ended(replica);
         // The next round tries again.
-        if let Err(error) = coordinator
+        if let Err(error) = replica
+            .admin()
             .note_replicas(NoteReplicas { replicas, outage })
             .await
         {
@@ -97,13 +98,13 @@ pub(super) async fn watch(host: &Host, replica: &Replica) -> Infallible {
 
 /// What this leader sees now; `None` while the members change.
 fn look(host: &Host, replica: &Replica, alarms: &mut RecentAlarms) -> Option<Vec<ReplicaNote>> {
-    let consensus = replica.coordinator().consensus();
+    let consensus = replica.consensus();
     let group = consensus.membership_view().ok()?;
     if group.changing {
         return None;
     }
     let (own, now) = (consensus.node_id(), Instant::now());
-    for (alarm, text) in host.health().alarms {
+    for (alarm, text) in status::health(host).alarms {
         let node = if alarm.is_of_cluster() {
             CLUSTER
         } else {
@@ -137,15 +138,20 @@ fn look(host: &Host, replica: &Replica, alarms: &mut RecentAlarms) -> Option<Vec
 
 /// Takes over what another replica has told of itself, and returns its release. What was known of a silent one stays.
 fn hear(replica: &Replica, id: MemberId, alarms: &mut RecentAlarms, now: Instant) -> String {
-    if let Some(heard) = replica.health().heard(id) {
+    if let Some(heard) = replica.health().report_of(id) {
         // A former leader's alarms include those of the cluster.
-        for alarm in heard.told.alarms.iter().filter(|_| !heard.told.leading) {
+        for alarm in heard
+            .response
+            .alarms
+            .iter()
+            .filter(|_| !heard.response.leading)
+        {
             alarms.see(id.0, &trail_text(&alarm.name), &alarm.text, now);
         }
-        return trail_text(&heard.told.release);
+        return trail_text(&heard.response.release);
     }
     alarms.keep(id.0, now);
-    let state = replica.coordinator().state();
+    let state = replica.node().state();
     let mut notes = state.noted_replicas().iter();
     let known = notes.find(|note| note.node_id == id.0);
     known.map_or_else(String::new, |note| note.release.clone())
@@ -153,7 +159,7 @@ fn hear(replica: &Replica, id: MemberId, alarms: &mut RecentAlarms, now: Instant
 
 /// Whether another replica does not answer. While replicas start together, not all of them do yet.
 fn is_away(replica: &Replica, id: MemberId) -> bool {
-    replica.started_ago() >= HEARD && replica.health().is_away(id)
+    replica.started_ago() >= REPORT_TTL && replica.health().is_away(id)
 }
 
 #[cfg(test)]

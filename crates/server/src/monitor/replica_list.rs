@@ -5,7 +5,8 @@ use quorate_raft_store::MemberId;
 use quorate_rpc::proto::quorate::admin::{ListReplicasResponse, ReplicaState};
 use quorate_rpc::proto::quorate::peer::HealthResponse;
 
-use crate::replica::host::Host;
+use super::Monitor;
+use super::status::status;
 
 /// A replica that lacks more log entries than this may take seconds until it can confirm a write.
 const LAG_MAX: u64 = 10_000;
@@ -80,8 +81,8 @@ fn other(answer: &HealthResponse, applied: u64) -> ReplicaState {
 }
 
 /// This replica. `ahead` is the last log entry that any other has applied.
-fn own(host: &Host, ahead: u64) -> ReplicaState {
-    let status = host.status();
+fn own(monitor: &Monitor, ahead: u64) -> ReplicaState {
+    let status = status(&monitor.host);
     ReplicaState {
         answers: true,
         etcd_address: status.etcd_address,
@@ -94,24 +95,24 @@ fn own(host: &Host, ahead: u64) -> ReplicaState {
         health_reason: status.health_reason,
         alarms: status.alarms,
         disk_free_bytes: status.disk_free_bytes,
-        memory_bytes: host.history().latest().memory_bytes,
+        memory_bytes: monitor.history.latest().memory_bytes,
         ..Default::default()
     }
 }
 
 /// The answer to ListReplicas. There are none before this replica belongs to a cluster.
-pub(crate) fn list(host: &Host) -> ListReplicasResponse {
-    let Some(replica) = host.replica() else {
+pub(crate) fn list(monitor: &Monitor) -> ListReplicasResponse {
+    let Some(replica) = monitor.host.replica() else {
         return ListReplicasResponse::default();
     };
-    let consensus = replica.coordinator().consensus();
+    let consensus = replica.consensus();
     let own_id = consensus.node_id();
-    let told = replica.health().told();
+    let told = replica.health().peer_reports();
     let ahead = told.values().map(|(_, answer)| answer.applied_index).max();
     let state_of = |id: MemberId| -> (ReplicaState, bool) {
         if id == own_id {
-            let disk_low = !replica.health().has_room();
-            return (own(host, ahead.unwrap_or(0)), disk_low);
+            let disk_low = !replica.health().has_disk_space();
+            return (own(monitor, ahead.unwrap_or(0)), disk_low);
         }
         let heard = told.get(&id);
         match heard.filter(|_| !replica.health().is_silent(id)) {

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use quorate_coord::alarm::Alarm;
+use quorate_admin::alarm::Alarm;
 use quorate_rpc::health::ProbeReport;
 
 /// How long after its start a replica may look for the leader before that counts as a fault.

@@ -3,25 +3,26 @@
 
 use std::collections::BTreeSet;
 
-use quorate_coord::service::Deadline;
+use quorate_admin::{Deadline, SnapshotSchedule};
+use quorate_leadership::Consistency;
 use quorate_meta::text::bytes;
 use quorate_rpc::proto::quorate::admin::{ListRunningOutResponse, RunningOut};
 use quorate_rpc::tls::{Certificate, TlsCredentials};
 use tonic::Status;
 
+use super::Monitor;
 use crate::replica::Replica;
-use crate::replica::host::Host;
 
 /// What runs out at this replica.
-pub(crate) fn here(host: &Host, replica: &Replica, now_ms: u64) -> Vec<RunningOut> {
+pub(crate) fn here(monitor: &Monitor, replica: &Replica, now_ms: u64) -> Vec<RunningOut> {
     let node = replica.identity().node_id.0;
-    let credentials = host.security().credentials();
+    let credentials = monitor.host.security().credentials();
     let certificates = credentials.iter().flat_map(TlsCredentials::certificates);
     // Both ports may have the same ones.
     let mut seen = BTreeSet::new();
     let certificates = certificates.filter(|it| seen.insert((it.file.clone(), it.name.clone())));
     let certificates = certificates.filter_map(|it| certificate(&it, node, now_ms));
-    disk(host, replica, now_ms)
+    disk(monitor, replica, now_ms)
         .into_iter()
         .chain(certificates)
         .collect()
@@ -50,19 +51,19 @@ fn certificate(certificate: &Certificate, node: u64, now_ms: u64) -> Option<Runn
 }
 
 /// The disk of the data folder, once it is nearly full or will be soon.
-fn disk(host: &Host, replica: &Replica, now_ms: u64) -> Option<RunningOut> {
+fn disk(monitor: &Monitor, replica: &Replica, now_ms: u64) -> Option<RunningOut> {
     let node = replica.identity().node_id.0;
-    let folder = host.data_dir().path().display().to_string();
+    let folder = monitor.host.data_dir().path().display().to_string();
     let free = replica.health().free_bytes();
-    if !replica.health().has_room() {
+    if !replica.health().has_disk_space() {
         let left = bytes(free);
         let text = format!("the disk of {folder} at replica {node} is nearly full: {left} left");
         // Nobody knows since when.
         let at_ms = now_ms.saturating_sub(1);
         return Some(Deadline { at_ms, now_ms }.entry("disk", node, folder, text));
     }
-    let spare = free.saturating_sub(host.config().disk.read_only_below);
-    let (lasts_ms, daily) = host.history().disk_lasts(spare)?;
+    let spare = free.saturating_sub(monitor.host.config().disk.read_only_below);
+    let (lasts_ms, daily) = monitor.history.disk_lasts(spare)?;
     let at_ms = now_ms.saturating_add(lasts_ms);
     let deadline = Deadline { at_ms, now_ms };
     deadline.is_near().then(|| {
@@ -81,15 +82,23 @@ fn disk(host: &Host, replica: &Replica, now_ms: u64) -> Option<RunningOut> {
 /// # Errors
 /// This replica does not lead, or belongs to no cluster.
 pub(crate) async fn list(
-    host: &Host,
+    monitor: &Monitor,
     for_operators: bool,
+    consistency: Consistency,
 ) -> Result<ListRunningOutResponse, Status> {
-    let of_cluster = host.coordinator()?.running_out(for_operators).await;
-    let of_cluster = of_cluster.map_err(crate::ports::consistency::stale_read_error);
-    let mut running_out = of_cluster.map_err(|error| error.to_grpc())?;
-    running_out.extend(host.history().latest().running_out.iter().cloned());
-    let told = host.replica().map(|replica| replica.health().told());
-    for (_, answer) in told.unwrap_or_default().into_values() {
+    let replica = monitor.host.member()?;
+    let backup = replica.backup();
+    let interval = backup.status().and(backup.settings().snapshot.interval());
+    let snapshots = interval.map(|interval| SnapshotSchedule {
+        interval,
+        saved_ms: backup.snapshot_saved_ms().unwrap_or(0),
+    });
+    let of_cluster = replica
+        .admin()
+        .running_out(for_operators, snapshots, consistency);
+    let mut running_out = of_cluster.await.map_err(|error| error.to_grpc())?;
+    running_out.extend(monitor.history.latest().running_out.iter().cloned());
+    for (_, answer) in replica.health().peer_reports().into_values() {
         running_out.extend(answer.running_out.iter().cloned());
     }
     running_out.sort_by(|one, other| (one.at_ms, &one.text).cmp(&(other.at_ms, &other.text)));

@@ -2,35 +2,52 @@
 
 use std::sync::Arc;
 
+use metrics_exporter_prometheus::PrometheusBuilder;
+use quorate_runtime::metrics::{Declared, Publisher, with_local_recorder};
 use tokio::task::JoinError;
 use tokio_util::task::AbortOnDropHandle;
 
+use super::{Monitor, status};
 use crate::metrics;
-use crate::replica::host::Host;
+use crate::replica::Replica;
 
-/// All metrics of this replica as text.
+/// All metrics of this replica, in Prometheus's text format.
 ///
 /// # Errors
-/// Making it panicked, or the replica stops.
-pub(crate) async fn all_metrics(host: Arc<Host>) -> Result<String, JoinError> {
-    // It counts the whole state, which Raft's threads must not wait for.
-    let own = host.clone();
-    // If its caller gives up before it begins, it never does.
-    AbortOnDropHandle::new(host.calls().spawn_blocking(move || text(&own))).await
+/// Collecting them panicked, or the replica is stopping.
+pub(crate) async fn all_metrics(monitor: Arc<Monitor>) -> Result<String, JoinError> {
+    // This scans the whole state, which Raft's threads must not wait for.
+    let runtime = monitor.host.threads().requests.clone();
+    AbortOnDropHandle::new(runtime.spawn_blocking(move || text(&monitor))).await
 }
 
-fn text(host: &Host) -> String {
-    metrics::health(&host.health());
-    let member = host.coordinator();
-    if let Ok(coordinator) = &member {
-        metrics::raft(&host.status());
-        coordinator.etcd().record_replica_metrics();
+fn text(monitor: &Monitor) -> String {
+    let host = &monitor.host;
+    let health = status::health(host);
+    metrics::health(health.is_ready(), health.has_leader, &health.alarms);
+    monitor.requests.publish();
+    if let Some(replica) = host.replica() {
+        metrics::raft(&status::status(host));
+        replica.etcd().record_replica_metrics();
     }
-    let Some(mut text) = quorate_rpc::health::metrics_text() else {
+    let Some(text) = quorate_rpc::health::metrics_text() else {
         return String::new();
     };
-    if let Ok(coordinator) = member {
-        text.push_str(&quorate_coord::metrics::of_cluster(&coordinator));
+    match host.replica() {
+        Some(replica) if replica.node().is_leading() => text + &leader_text(replica),
+        _ => text,
     }
-    text
+}
+
+/// The metrics about the whole cluster. They have a temporary recorder, so that their series vanish with the leadership.
+fn leader_text(replica: &Replica) -> String {
+    let recorder = PrometheusBuilder::new().build_recorder();
+    let flushes = with_local_recorder(&recorder, || {
+        let declared = metrics::declared().filter(|it| it.metric.publisher == Publisher::Leader);
+        declared.for_each(Declared::describe);
+        replica.etcd().record_store_metrics();
+        replica.backup().record_metrics();
+        quorate_coord::metrics::record_cluster(replica.coordinator())
+    });
+    recorder.handle().render() + &flushes
 }

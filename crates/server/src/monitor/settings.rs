@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::convert::Infallible;
 use std::time::Duration;
 
-use quorate_coord::alarm::Alarm;
+use quorate_admin::alarm::Alarm;
 use quorate_meta::text::truncate;
 use tokio::time::{Instant, sleep};
 
@@ -19,7 +19,7 @@ const RESTART_TIME: Duration = Duration::from_secs(1800);
 
 /// Each setting that differs between the replicas that respond, with a text that has its values.
 pub(crate) fn differing_settings(host: &Host, replica: &Replica) -> Vec<(&'static Key, String)> {
-    let (own, told) = (host.settings().shared(), replica.health().told());
+    let (own, told) = (host.settings().shared(), replica.health().peer_reports());
     let others = told
         .iter()
         .filter_map(|(id, (_, it))| Some((id.0, &it.settings.as_ref()?.values)));
@@ -61,7 +61,7 @@ pub(super) async fn watch(host: &Host, replica: &Replica) -> Infallible {
             (since.elapsed() >= allowed).then_some(text)
         });
         let lasting: Vec<String> = lasting.collect();
-        let is_raised = !lasting.is_empty() && replica.coordinator().is_leading();
+        let is_raised = !lasting.is_empty() && replica.node().is_leading();
         let text = || {
             format!(
                 "{}; use the same values on all replicas",

@@ -11,7 +11,7 @@ use quorate_etcd::{ROWS, is_trimmed};
 use tokio::time::{Instant, MissedTickBehavior, sleep, timeout};
 use tonic::Status;
 
-use super::{Host, Replica};
+use super::{Monitor, Replica};
 
 const INTERVAL: Duration = Duration::from_secs(2);
 /// Time between two rewrites of the tables, unless the disk is nearly full.
@@ -52,18 +52,18 @@ fn held_bytes(head: &Head) -> u64 {
 
 impl Reclaimed {
     /// Whether a rewrite is worth its cost, which grows with the bytes that remain.
-    fn is_due(&self, head: &Head, has_room: bool) -> bool {
+    fn is_due(&self, head: &Head, has_disk_space: bool) -> bool {
         let freed = self.peak_bytes.saturating_sub(held_bytes(head));
         let is_rested = self
             .last
             .is_none_or(|(at, _)| at.elapsed() >= REWRITE_PAUSE);
-        let is_worth = !has_room || (is_rested && freed >= self.peak_bytes / 4);
+        let is_worth = !has_disk_space || (is_rested && freed >= self.peak_bytes / 4);
         is_trimmed(head) && freed >= FREED_BYTES_MIN && is_worth
     }
 
     /// Rewrites the tables of keys. Returns false if the disk has no space for the copy.
     async fn rewrite(&mut self, replica: &Replica, head: &Head) -> bool {
-        let store = replica.coordinator().consensus().store();
+        let store = replica.consensus().store();
         let copied = held_bytes(head).min(store.disk_bytes());
         if replica.health().free_bytes() < copied.saturating_add(HEADROOM_BYTES) {
             return false;
@@ -84,7 +84,7 @@ impl Reclaimed {
         if is_long && let Some(kept_from) = replica.log().index_within(LOG_KEPT_BYTES) {
             let index = kept_from
                 .saturating_sub(1)
-                .min(replica.coordinator().applied_index());
+                .min(replica.node().applied_index());
             self.purge = Some((index, Instant::now() + PURGE_DELAY));
         }
         true
@@ -93,7 +93,7 @@ impl Reclaimed {
 
 /// Whether the newest snapshot keeps many files that the state has replaced.
 fn is_snapshot_wasteful(replica: &Replica) -> bool {
-    let store = replica.coordinator().consensus().store();
+    let store = replica.consensus().store();
     store.snapshot_bytes() > store.disk_bytes() * 3 / 2 + SNAPSHOT_EXCESS_BYTES
 }
 
@@ -101,14 +101,9 @@ fn is_snapshot_wasteful(replica: &Replica) -> bool {
 ///
 /// # Errors
 /// The disk is too full or has failed, or compacted history is still being deleted.
-pub(crate) async fn defragment(replica: &Replica) -> Result<(), Status> {
-    let head = || {
-        replica
-            .coordinator()
-            .etcd()
-            .head()
-            .map_err(|error| error.to_grpc())
-    };
+pub(crate) async fn defragment(monitor: &Monitor) -> Result<(), Status> {
+    let replica = monitor.host.member()?;
+    let head = || replica.etcd().head().map_err(|error| error.to_grpc());
     let [for_history, for_snapshot] = DEFRAGMENT_WAITS;
     let compacted = head()?.compacted;
     let deleted = async {
@@ -118,7 +113,7 @@ pub(crate) async fn defragment(replica: &Replica) -> Result<(), Status> {
     };
     let late = |_| Status::unavailable("compacted history is still being deleted; try again later");
     timeout(for_history, deleted).await.map_err(late)?;
-    let mut reclaimed = replica.health().reclaimed.lock().await;
+    let mut reclaimed = monitor.reclaimed.lock().await;
     let head = head()?;
     // Any reader may ask, so it must cost nothing when there is nothing to gain.
     let has_freed = reclaimed
@@ -131,7 +126,7 @@ pub(crate) async fn defragment(replica: &Replica) -> Result<(), Status> {
     }
     let replaced = async {
         while is_snapshot_wasteful(replica) {
-            replica.coordinator().consensus().renew_snapshot().await;
+            replica.consensus().renew_snapshot().await;
             sleep(POLL_INTERVAL).await;
         }
     };
@@ -142,7 +137,7 @@ pub(crate) async fn defragment(replica: &Replica) -> Result<(), Status> {
 
 /// The end of the low-disk message, if MVCC history is larger than the keys.
 pub(super) fn large_history(replica: &Replica) -> Option<String> {
-    let head = replica.coordinator().etcd().head().ok()?;
+    let head = replica.etcd().head().ok()?;
     (head.past_bytes > head.live_bytes.max(LOG_KEPT_BYTES)).then(|| {
         format!(
             "; MVCC history takes {} MiB, which the leader is compacting (see quorate.etcd.historyBytesMax)",
@@ -153,32 +148,34 @@ pub(super) fn large_history(replica: &Replica) -> Option<String> {
 
 /// The least free space that a member has reported.
 fn least_free_bytes(replica: &Replica) -> Option<u64> {
-    let others = replica.health().told().into_values();
+    let others = replica.health().peer_reports().into_values();
     let others = others.map(|(_, report)| (report.disk_free_bytes, report.disk_low));
-    let all = others.chain([(replica.health().free_bytes(), !replica.health().has_room())]);
+    let all = others.chain([(
+        replica.health().free_bytes(),
+        !replica.health().has_disk_space(),
+    )]);
     // Before its first measurement, a member reports 0.
     all.filter(|(bytes, is_low)| *bytes > 0 || *is_low)
         .map(|(bytes, _)| bytes)
         .min()
 }
 
-pub(super) async fn watch(host: &Host, replica: &Replica) -> Infallible {
-    let coordinator = replica.coordinator();
-    let consensus = coordinator.consensus();
+pub(super) async fn watch(monitor: &Monitor, replica: &Replica) -> Infallible {
+    let consensus = replica.consensus();
     let mut tick = tokio::time::interval(INTERVAL);
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         tick.tick().await;
         if let Some(free_bytes) = least_free_bytes(replica) {
-            let spare_bytes = free_bytes.saturating_sub(host.config().disk.read_only_below);
-            coordinator.etcd().fit_history_to_disk(spare_bytes);
+            let spare_bytes = free_bytes.saturating_sub(monitor.host.config().disk.read_only_below);
+            replica.etcd().fit_history_to_disk(spare_bytes);
         }
-        let mut reclaimed = replica.health().reclaimed.lock().await;
+        let mut reclaimed = monitor.reclaimed.lock().await;
         // Other checks report a state that cannot be read.
-        let Ok(head) = coordinator.etcd().head() else {
+        let Ok(head) = replica.etcd().head() else {
             continue;
         };
-        let segments = coordinator.state().counts().segments as u64;
+        let segments = replica.node().state().counts().segments as u64;
         // Twice the rows that are read again and again. History would fill a larger cache over hours.
         let rows_bytes =
             head.live_bytes + head.keys * KEY_CACHE_BYTES + segments * SEGMENT_CACHE_BYTES;
@@ -188,7 +185,7 @@ pub(super) async fn watch(host: &Host, replica: &Replica) -> Infallible {
             .resize_cache(usize::try_from(cache_bytes).unwrap_or(usize::MAX));
 
         reclaimed.peak_bytes = reclaimed.peak_bytes.max(held_bytes(&head));
-        if reclaimed.is_due(&head, replica.health().has_room()) {
+        if reclaimed.is_due(&head, replica.health().has_disk_space()) {
             reclaimed.rewrite(replica, &head).await;
         }
         if replica.health().free_bytes() < HEADROOM_BYTES {

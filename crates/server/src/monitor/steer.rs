@@ -10,7 +10,8 @@ use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
 use super::steering::{Outlook, Peer, duty};
-use super::{Host, Replica};
+use super::{Host, Monitor, Replica};
+use crate::membership::Membership;
 use crate::membership::changes;
 use crate::metrics;
 use crate::replica::disk::is_slow;
@@ -21,8 +22,8 @@ const PROBE_INTERVAL: Duration = Duration::from_millis(500);
 /// Time between two attempts to hand leadership over.
 const HAND_OVER_INTERVAL: Duration = Duration::from_secs(3);
 
-pub(super) async fn watch(host: &Arc<Host>, replica: &Arc<Replica>) -> Infallible {
-    let consensus = replica.coordinator().consensus();
+pub(super) async fn watch(monitor: &Monitor, replica: &Arc<Replica>) -> Infallible {
+    let consensus = replica.consensus();
     let health = replica.health();
     let mut probed = Instant::now();
     let mut hand_over: Option<(Instant, JoinHandle<Option<()>>)> = None;
@@ -30,7 +31,7 @@ pub(super) async fn watch(host: &Arc<Host>, replica: &Arc<Replica>) -> Infallibl
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
         tick.tick().await;
-        if look_at_syncs(host, replica) && probed.elapsed() >= PROBE_INTERVAL {
+        if look_at_syncs(&monitor.host, replica) && probed.elapsed() >= PROBE_INTERVAL {
             probed = Instant::now();
             let log = replica.log().clone();
             // A failure stops the log, and with it the member.
@@ -41,8 +42,8 @@ pub(super) async fn watch(host: &Arc<Host>, replica: &Arc<Replica>) -> Infallibl
         let duty = duty(&outlook(replica));
         consensus.allow_campaign(duty.campaign);
         health
-            .takes_entries
-            .store(duty.take_entries, Ordering::Relaxed);
+            .accepts_entries
+            .store(duty.accepts_entries, Ordering::Relaxed);
         if duty.read_only.is_some() != consensus.writes_forbidden().is_some() {
             match &duty.read_only {
                 Some(reason) => tracing::warn!("read-only: {reason}"),
@@ -54,7 +55,7 @@ pub(super) async fn watch(host: &Arc<Host>, replica: &Arc<Replica>) -> Infallibl
             running.is_finished() && started.elapsed() >= HAND_OVER_INTERVAL
         });
         if let Some(successor) = duty.hand_over.filter(|_| is_due) {
-            let way = make_way(host.clone(), replica.clone(), successor);
+            let way = make_way(monitor.membership.clone(), replica.clone(), successor);
             let running = tokio::spawn(quorate_runtime::tasks::run_once("hand-over", way));
             hand_over = Some((Instant::now(), running));
         }
@@ -82,17 +83,17 @@ fn look_at_syncs(host: &Host, replica: &Replica) -> bool {
 }
 
 fn outlook(replica: &Replica) -> Outlook {
-    let consensus = replica.coordinator().consensus();
+    let consensus = replica.consensus();
     let health = replica.health();
     let peers = consensus.other_voters().into_iter().map(|voter| Peer {
         id: voter.id,
-        disk: health.heard(voter.id).map(|heard| heard.disk),
+        disk: health.report_of(voter.id).map(|heard| heard.disk),
         matched: voter.matched,
     });
     Outlook {
         id: consensus.node_id(),
         disk: health.disk(),
-        out: health.room.lock().0.out,
+        out: health.space.lock().0.out,
         voter: consensus.is_voter(),
         leads: consensus.leading_term().is_some(),
         leaderless: replica.leaderless_for(),
@@ -100,19 +101,19 @@ fn outlook(replica: &Replica) -> Outlook {
     }
 }
 
-async fn make_way(host: Arc<Host>, replica: Arc<Replica>, successor: MemberId) {
+async fn make_way(members: Arc<Membership>, replica: Arc<Replica>, successor: MemberId) {
     // An election needs the disks of a quorum. If it had to wait for this one, nobody would renew leases meanwhile.
-    let consensus = replica.coordinator().consensus();
+    let consensus = replica.consensus();
     if replica.health().disk().slow && !consensus.wait_dispensable(HAND_OVER_INTERVAL).await {
         return;
     }
-    let alarms: Vec<String> = super::of_stores(&replica)
+    let alarms: Vec<String> = super::status::disk_alarms(&replica)
         .into_iter()
         .map(|(alarm, text)| format!("{}: {text}", alarm.name()))
         .collect();
     let alarms = alarms.join("; ");
     tracing::warn!(successor = successor.0, "transferring leadership: {alarms}");
-    if let Err(status) = changes::hand_over_to(&host, successor, &alarms).await {
+    if let Err(status) = changes::hand_over_to(&members, successor, &alarms).await {
         tracing::warn!(
             successor = successor.0,
             "failed to transfer leadership: {}",

@@ -54,7 +54,7 @@ pub struct Duty {
     /// Hand leadership to this one.
     pub hand_over: Option<MemberId>,
     /// Take new entries of the log.
-    pub take_entries: bool,
+    pub accepts_entries: bool,
     /// Take no writes, for this reason.
     pub read_only: Option<String>,
 }
@@ -67,7 +67,10 @@ pub fn duty(outlook: &Outlook) -> Duty {
         .filter(|peer| peer.is_fit())
         .max_by_key(|peer| (peer.matched, std::cmp::Reverse(peer.id)));
     let read_only = read_only(outlook);
-    let others_with_room = peers.iter().filter(|peer| has_room(peer.disk)).count();
+    let others_with_room = peers
+        .iter()
+        .filter(|peer| has_disk_space(peer.disk))
+        .count();
     Duty {
         campaign: disk.is_fit() || successor.is_none() || outlook.leaderless >= ABSTENTION,
         // While no writes are taken, a leader with a full disk is as good as any other, and an election would
@@ -76,12 +79,12 @@ pub fn duty(outlook: &Outlook) -> Duty {
             .filter(|_| outlook.leads && !disk.is_fit() && read_only.is_none())
             .map(|peer| peer.id),
         // Without this replica the others could commit nothing, not even a new leader's first entry.
-        take_entries: !outlook.out || others_with_room < quorum(outlook),
+        accepts_entries: !outlook.out || others_with_room < quorum(outlook),
         read_only,
     }
 }
 
-fn has_room(disk: Option<DiskState>) -> bool {
+fn has_disk_space(disk: Option<DiskState>) -> bool {
     disk.is_some_and(|disk| !disk.low)
 }
 
@@ -100,7 +103,7 @@ fn read_only(outlook: &Outlook) -> Option<String> {
         .filter_map(|(id, disk)| Some((id, disk.filter(|disk| disk.low)?)))
         .map(|(id, disk)| format!("replica {id} has {} MiB left", disk.free_bytes >> 20))
         .collect();
-    let with_room = voters().filter(|(_, disk)| has_room(*disk)).count();
+    let with_room = voters().filter(|(_, disk)| has_disk_space(*disk)).count();
     if low.is_empty() || with_room >= quorum(outlook) {
         return None;
     }
@@ -224,8 +227,8 @@ mod tests {
             leads: false,
             ..outlook(LOW, others)
         };
-        assert!(!duty(&full(&[Some(FIT), Some(FIT)])).take_entries);
-        assert!(duty(&full(&[Some(FIT), None])).take_entries);
-        assert!(duty(&full(&[Some(LOW), Some(LOW)])).take_entries);
+        assert!(!duty(&full(&[Some(FIT), Some(FIT)])).accepts_entries);
+        assert!(duty(&full(&[Some(FIT), None])).accepts_entries);
+        assert!(duty(&full(&[Some(LOW), Some(LOW)])).accepts_entries);
     }
 }

@@ -1,45 +1,22 @@
 //! Rejects requests on the client ports that may be meant for another cluster, before they have any effect.
 
-use std::convert::Infallible;
-use std::future::{Ready, ready};
 use std::sync::Arc;
-use std::task::{Context, Poll};
 
-use futures::future::{BoxFuture, Either};
-use futures::{FutureExt, TryFutureExt};
+use futures::TryFutureExt;
 use http::{HeaderValue, Request, Response};
 use quorate_meta::feature::PEER_FORWARDING;
 use quorate_planted::planted;
 use quorate_rpc::forward::is_forwarded;
 use quorate_rpc::headers;
+use quorate_rpc::middleware::{Handling, HttpService, Middleware, defer, pass, respond};
 use quorate_rpc::status::{Code, not_applied, to_grpc};
 use tonic::body::Body;
-use tower::{Layer, Service};
 
-use super::ClientService;
 use crate::replica::Replica;
 use crate::replica::host::Host;
 
-type Outcome = Result<Response<Body>, Infallible>;
-
-/// The layer.
-pub(crate) struct ClusterCheckLayer(pub(crate) Arc<Host>);
-
-impl Layer<ClientService> for ClusterCheckLayer {
-    type Service = ClusterCheck;
-
-    fn layer(&self, inner: ClientService) -> ClusterCheck {
-        let host = self.0.clone();
-        ClusterCheck { inner, host }
-    }
-}
-
-/// The service of [`ClusterCheckLayer`].
 #[derive(Clone)]
-pub(crate) struct ClusterCheck {
-    inner: ClientService,
-    host: Arc<Host>,
-}
+pub(crate) struct ClusterCheckLayer(pub(crate) Arc<Host>);
 
 /// Why a request is rejected, if it is.
 fn rejection(replica: &Replica, request: &Request<Body>) -> Option<String> {
@@ -56,7 +33,7 @@ fn rejection(replica: &Replica, request: &Request<Body>) -> Option<String> {
         ));
     }
     // At this level no member forwards to a client port, so the sender is an older replica of another cluster.
-    (is_forwarded(request) && replica.coordinator().state().feature_level() >= PEER_FORWARDING)
+    (is_forwarded(request) && replica.node().state().feature_level() >= PEER_FORWARDING)
         .then(|| format!("cluster {own} accepts forwarded requests only on its peer ports"))
 }
 
@@ -67,36 +44,28 @@ fn with_cluster(mut response: Response<Body>, replica: &Replica) -> Response<Bod
     response
 }
 
-impl Service<Request<Body>> for ClusterCheck {
-    type Response = Response<Body>;
-    type Error = Infallible;
-    type Future = Either<BoxFuture<'static, Outcome>, Ready<Outcome>>;
+quorate_rpc::impl_layer!(ClusterCheckLayer);
 
-    fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
-        self.inner.poll_ready(cx)
-    }
-
-    fn call(&mut self, request: Request<Body>) -> Self::Future {
-        let Some(replica) = self
-            .host
-            .replica()
-            .filter(|_| !planted("cluster-unchecked"))
-        else {
-            return Either::Left(self.inner.call(request));
+impl Middleware for ClusterCheckLayer {
+    fn call<S: HttpService>(&self, inner: &mut S, request: Request<Body>) -> Handling<S> {
+        let Some(replica) = self.0.replica().filter(|_| !planted("cluster-unchecked")) else {
+            return pass(inner, request);
         };
-        if let Some(reason) = rejection(&replica, &request) {
+        if let Some(reason) = rejection(replica, &request) {
             let status = not_applied(to_grpc(Code::ServiceUnavailable, reason));
-            return Either::Right(ready(Ok(with_cluster(status.into_http(), &replica))));
+            return respond(with_cluster(status.into_http(), replica));
         }
         let sent = request.headers();
         // A client that follows redirects needs the ID to name it in its next requests.
         let lacks_id = sent.contains_key(headers::REDIRECT) && !sent.contains_key(headers::CLUSTER);
-        let response = self.inner.call(request);
-        Either::Left(match lacks_id {
-            true => response
-                .map_ok(move |response| with_cluster(response, &replica))
-                .boxed(),
-            false => response,
-        })
+        if !lacks_id {
+            return pass(inner, request);
+        }
+        let replica = replica.clone();
+        defer(
+            inner
+                .call(request)
+                .map_ok(move |response| with_cluster(response, &replica)),
+        )
     }
 }

@@ -6,9 +6,8 @@ mod shared;
 use std::sync::Arc;
 
 use futures::StreamExt;
-use quorate_etcd_server::{client_status, no_leader};
 use quorate_rpc::channel::{MAX_ENCODE_BYTES, MAX_REQUEST_BYTES, client_port_settings};
-use quorate_rpc::etcd::{ErrorMapper, EtcdLayer, OverloadLayer};
+use quorate_rpc::etcd::{EtcdLayer, OverloadLayer};
 use quorate_rpc::json::etcd::{EtcdJsonLayer, in_gateway_form};
 use quorate_rpc::proto::etcd::auth_server::AuthServer;
 use quorate_rpc::proto::etcd::cluster_server::ClusterServer;
@@ -19,10 +18,7 @@ use quorate_rpc::proto::etcd::lock::lock_server::LockServer;
 use quorate_rpc::proto::etcd::maintenance_server::MaintenanceServer;
 use quorate_rpc::proto::etcd::watch_server::WatchServer;
 use quorate_rpc::tls::{OpenPort, incoming_clients};
-use quorate_rpc::{
-    AdmissionLayer, BudgetLayer, Call, CallBudget, ConnectionSlots, ForwardLayer, StreamLayer,
-    serve_port,
-};
+use quorate_rpc::{AdmissionLayer, BudgetLayer, Call, StreamLayer, serve_port};
 use quorate_runtime::tasks::run_restarting;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
@@ -32,20 +28,16 @@ use tonic::service::Routes;
 use tower::ServiceBuilder;
 use tower::util::{MapRequestLayer, MapResponseLayer};
 
-use super::etcd::admission::EtcdAdmission;
-use super::etcd::shared::SharedPort;
+use super::context::{ClientService, ERROR_MAPPER, PortContext, move_to_current_runtime};
 use super::fallback;
 use super::sidecar::SidecarPort;
-use super::{ClientService, taken_over};
 use crate::access::browser::BrowserLayer;
-use crate::access::gate::GateLayer;
-use crate::etcd::fast_path::SmallCalls;
+use crate::access::layer::GateLayer;
 use crate::etcd::lock::LockServices;
-use crate::etcd::{gateway, note_applied, token_header};
-use crate::grpc::Services;
-use crate::metrics::requests::CountLayer;
-use crate::process::watchdog::Watchdog;
-use crate::replica::host::Host;
+use crate::etcd::{gateway, token_header};
+use crate::metrics::requests::MetricsLayer;
+use admission::EtcdAdmission;
+use shared::SharedPort;
 
 /// Maximum of streams on one connection, for watches and for keeping leases alive. Libraries have a single connection
 /// for all of a program.
@@ -59,25 +51,10 @@ const WATCH_BYTES_MAX: usize = (1 << 31) - 1;
 /// Longest request for a token in bytes. Whoever reaches the port may send one.
 const AUTH_BYTES_MAX: usize = 16 << 10;
 
-/// What the two ports for clients share.
-#[derive(Clone)]
-pub(crate) struct ClientPorts {
-    pub(crate) places: ConnectionSlots,
-    pub(crate) budget: CallBudget,
-    pub(crate) forward: ForwardLayer,
-    /// None where etcd's clients are not served.
-    pub(crate) watchdog: Option<Arc<Watchdog>>,
-}
-
-/// The errors that etcd's clients get.
-const ERROR_MAPPER: ErrorMapper = ErrorMapper {
-    no_leader,
-    to_etcd_status: client_status,
-};
-
-/// Adds all of etcd's services to those of a port. `forward` is the layer around them.
-pub(crate) fn with_services(routes: Routes, services: &Services, forward: &ForwardLayer) -> Routes {
-    let locks = LockServices::new(services, forward);
+/// Adds all of etcd's services to those of a port.
+pub(super) fn with_services(routes: Routes, context: &PortContext) -> Routes {
+    let services = &context.etcd;
+    let locks = LockServices::new(services, &context.forward);
     macro_rules! sized {
         ($server:ident) => {
             sized!($server, services)
@@ -102,24 +79,26 @@ pub(crate) fn with_services(routes: Routes, services: &Services, forward: &Forwa
 }
 
 /// Serves etcd's clients until `closed`. Returns why it ended.
-pub(crate) async fn serve(
-    host: Arc<Host>,
+pub(super) async fn serve(
+    context: PortContext,
     listeners: Vec<TcpListener>,
-    shared: ClientPorts,
     client_api: ClientService,
     closed: CancellationToken,
 ) -> String {
-    let listeners: Vec<_> = match listeners.into_iter().map(taken_over).collect() {
+    let listeners: Vec<_> = match listeners.into_iter().map(move_to_current_runtime).collect() {
         Ok(listeners) => listeners,
         Err(error) => return format!("cannot serve the etcd port: {error}"),
     };
-    let door = Arc::new(EtcdAdmission::new(shared.watchdog));
-    let services = Services::new(host.clone());
+    let (host, monitor) = (&context.host, &context.monitor);
+    let admission = Arc::new(EtcdAdmission::new(context.watchdog.clone()));
+    let has_metrics = host.config().etcd_client_api;
+    let metrics = has_metrics.then(|| quorate_rpc::health::metrics_route(monitor.clone()));
     let (_, health) = tonic_health::server::health_reporter();
-    let router = with_services(Routes::new(health), &services, &shared.forward)
+    let router = with_services(Routes::new(health), &context)
         .into_axum_router()
         .layer(axum::middleware::from_fn(fallback::grpc_only))
-        .merge(gateway::routes(host.clone()));
+        .merge(gateway::routes(host.clone()))
+        .merge(metrics.unwrap_or_default());
     let is_open = host.config().etcd_insecure;
     let tls = host.security().client_port.clone().filter(|_| !is_open);
     let sidecars = Arc::new(SidecarPort {
@@ -131,12 +110,12 @@ pub(crate) async fn serve(
             listener,
             tls.clone(),
             "etcd clients",
-            shared.places.clone(),
+            context.slots.clone(),
             Some(sidecars.clone()),
         )
     };
     let callers = futures::stream::select_all(listeners.into_iter().map(accept));
-    let admitting = door.clone();
+    let admitting = admission.clone();
     let callers = callers.filter_map(move |caller| {
         let caller = caller.ok().map(|caller| match is_open {
             true => caller.at_open_port(OpenPort::Etcd),
@@ -144,49 +123,44 @@ pub(crate) async fn serve(
         });
         std::future::ready(caller.and_then(|caller| admitting.admit(caller)))
     });
-    let small = SmallCalls::new(
-        host.clone(),
-        services,
-        shared.forward.clone(),
-        shared.budget.clone(),
-        ERROR_MAPPER,
-    );
     let mut settings = client_port_settings();
     settings.calls_max = CALLS_MAX;
     settings.given_up_max = CALLS_MAX;
     let service = ServiceBuilder::new()
         .layer(MapResponseLayer::new(in_gateway_form))
+        .layer(MetricsLayer(monitor.requests.clone()))
         .layer(OverloadLayer(ERROR_MAPPER))
         .layer(AdmissionLayer::new(|_| false))
         .layer(BrowserLayer(host.clone()))
-        .layer(BudgetLayer(shared.budget))
+        .layer(BudgetLayer(context.budget.clone()))
         .layer(EtcdJsonLayer::new(host.config().etcd.request_bytes_max))
-        .layer(MapRequestLayer::new(token_header::moved))
+        .layer(MapRequestLayer::new(token_header::with_bearer_token))
         .layer(StreamLayer {
             most: STREAMS_MAX as usize,
             is_stream: |path| Call::to(path).is_open_ended(),
         })
         .layer(quorate_rpc::unimplemented_layer(env!("CARGO_PKG_VERSION")))
-        .layer(CountLayer(host.call_counts().clone()))
-        .layer(GateLayer(host.clone()))
+        .layer(MetricsLayer(monitor.requests.clone()))
+        .layer(GateLayer(context.gate.clone()))
         .layer(EtcdLayer::new(
             host.clone(),
-            door.availability(),
+            admission.availability(),
             ERROR_MAPPER,
         ))
-        .layer(MapResponseLayer::new(note_applied(host.clone())))
-        .layer(shared.forward)
+        .layer(MapResponseLayer::new(context.note_own_writes()))
+        .layer(context.forward.clone())
         .service(Routes::from(router).prepare());
     let service = SharedPort {
         etcd: service,
         client_api: host.config().etcd_client_api.then_some(client_api),
     };
-    let express = Some(small.express());
+    let fast_path = context.fast_path.clone();
+    let factory = Some(fast_path.factory());
     // A task of its own: each answer would wake the whole port otherwise.
-    let answering = async move { run_restarting("etcd-calls", || small.answer()).await };
+    let answering = async move { run_restarting("etcd-calls", || fast_path.run()).await };
     let _answering = AbortOnDropHandle::new(tokio::spawn(answering));
-    let serving = serve_port(callers, service, settings, express, closed.clone());
-    let keeping = run_restarting("etcd-door", || door.follow_readiness(&host, &closed));
+    let serving = serve_port(callers, service, settings, factory, closed.clone());
+    let keeping = run_restarting("etcd-door", || admission.follow_readiness(host, &closed));
     tokio::select! {
         () = serving => "the etcd port stopped serving".to_owned(),
         never = keeping => match never {},

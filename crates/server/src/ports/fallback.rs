@@ -9,7 +9,7 @@ use axum::middleware::Next;
 use axum::response::Response;
 use quorate_rpc::refusal::{is_grpc, over_http};
 
-use crate::console::{self, Sender};
+use crate::console::{self, Sender, cors};
 use crate::replica::host::Host;
 
 /// Lets only gRPC calls through to gRPC, which answers 200 to whatever it does not know.
@@ -31,7 +31,13 @@ pub(crate) async fn grpc_or_console(
         let path = request.uri().path();
         let file = console::answer(Sender::Replica, request.method(), path, request.headers());
         if let Some(mut file) = file {
-            console::allow_calls(&mut file, &host.console_origins());
+            let origin_of = |address: String| cors::origin_of(&address, host.has_client_tls());
+            let origins: Vec<_> = host
+                .client_addresses()
+                .into_iter()
+                .filter_map(origin_of)
+                .collect();
+            console::allow_calls(&mut file, &origins);
             return file.map(Body::from);
         }
     }

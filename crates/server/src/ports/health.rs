@@ -8,10 +8,9 @@ use futures::StreamExt;
 use futures::future::BoxFuture;
 use futures::stream::{self, BoxStream};
 use quorate_rpc::health::{ProbeReport, Probed};
-use quorate_rpc::proto::milvus::common::{KeyValuePair, StateCode};
 use quorate_rpc::proto::milvus::data::data_coord_server::DataCoordServer;
-use quorate_rpc::proto::milvus::milvus::{ComponentInfo, ComponentStates};
-use quorate_rpc::status;
+use tokio::net::TcpListener;
+use tokio_util::sync::CancellationToken;
 use tonic::server::NamedService;
 use tonic::{Request, Response, Status};
 use tonic_health::pb::health_check_response::ServingStatus;
@@ -19,18 +18,20 @@ use tonic_health::pb::health_server::Health;
 use tonic_health::pb::{HealthCheckRequest, HealthCheckResponse};
 
 use crate::grpc::Services;
+use crate::monitor::Condition;
+use crate::monitor::Monitor;
 use crate::monitor::scrape;
-use crate::monitor::{Condition, HealthReport};
+use crate::monitor::status::health;
 use crate::replica::host::Host;
 
 /// Time between two checks.
 const INTERVAL: Duration = Duration::from_millis(100);
 
-impl Probed for Host {
+impl Probed for Monitor {
     /// Ready is a replica through which callers are served. One without room on its disk is ready all the same: it
     /// serves reads.
     fn probe(&self) -> ProbeReport {
-        self.health().probe()
+        health(&self.host).probe()
     }
 
     fn metrics(self: Arc<Self>) -> BoxFuture<'static, Option<String>> {
@@ -42,7 +43,20 @@ impl Probed for Host {
     }
 
     fn routes(self: Arc<Self>) -> axum::Router {
-        crate::etcd::liveness_routes().with_state(self)
+        crate::etcd::liveness_routes().with_state(self.host.clone())
+    }
+}
+
+/// Serves the health port until `closed`. Returns why it has stopped.
+pub(super) async fn serve(
+    monitor: Arc<Monitor>,
+    listener: TcpListener,
+    closed: CancellationToken,
+) -> String {
+    let options = monitor.host.options();
+    match quorate_rpc::health::serve(monitor.clone(), listener, options, closed).await {
+        Ok(()) => "the health port stopped serving".to_owned(),
+        Err(error) => format!("the health port stopped serving: {error}"),
     }
 }
 
@@ -53,7 +67,7 @@ pub(crate) async fn log_readiness(host: &Host) -> Infallible {
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
         tick.tick().await;
-        let health = host.health();
+        let health = health(host);
         match health.condition {
             same if logged == Some(same) => {}
             Condition::Ready => tracing::info!("ready"),
@@ -67,7 +81,7 @@ pub(crate) async fn log_readiness(host: &Host) -> Infallible {
 pub(crate) struct GrpcHealth(pub(crate) Arc<Host>);
 
 fn serving_status(host: &Host) -> HealthCheckResponse {
-    let status = match host.health().is_ready() {
+    let status = match health(host).is_ready() {
         true => ServingStatus::Serving,
         false => ServingStatus::NotServing,
     };
@@ -110,51 +124,5 @@ impl Health for GrpcHealth {
             }
         });
         Ok(Response::new(changes.boxed()))
-    }
-}
-
-/// GetComponentStates, as Milvus's components ask each other.
-pub(crate) fn component_states(
-    health: &HealthReport,
-    node_id: u64,
-    leads: bool,
-) -> ComponentStates {
-    let state_code = match health.condition {
-        // A follower forwards, so a client that knows one address may use any.
-        Condition::Ready => StateCode::Healthy,
-        Condition::WaitingForInit | Condition::Starting | Condition::CatchingUp => {
-            StateCode::Initializing
-        }
-        Condition::Stopping => StateCode::Stopping,
-        Condition::NoQuorum
-        | Condition::NoLeader
-        | Condition::LeaderUnreachable
-        | Condition::Stalled => StateCode::Abnormal,
-    };
-    let role = if leads { "leader" } else { "follower" };
-    let mut extra = vec![
-        ("health", health.condition.name().to_owned()),
-        ("raft_role", role.to_owned()),
-        ("version", env!("CARGO_PKG_VERSION").to_owned()),
-    ];
-    if !health.reason.is_empty() {
-        extra.push(("reason", health.reason.clone()));
-    }
-    if !health.alarms.is_empty() {
-        extra.push(("alarms", health.alarm_lines().join("\n")));
-    }
-    let extra_info = extra.into_iter().map(|(key, value)| KeyValuePair {
-        key: key.to_owned(),
-        value,
-    });
-    ComponentStates {
-        state: Some(ComponentInfo {
-            node_id: i64::try_from(node_id).unwrap_or(i64::MAX),
-            role: "datacoord".to_owned(),
-            state_code: state_code.into(),
-            extra_info: extra_info.collect(),
-        }),
-        subcomponent_states: Vec::new(),
-        status: Some(status::ok()),
     }
 }

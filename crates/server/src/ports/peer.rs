@@ -30,17 +30,23 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 use tonic::{Request, Response, Status, Streaming};
 
+use super::context::PortContext;
+use crate::access::audit::AuditTrail;
 use crate::membership::existing_backup;
+use crate::monitor::Monitor;
 use crate::monitor::backup;
+use crate::monitor::status::health;
 use crate::replica::Replica;
 use crate::replica::host::Host;
 use crate::replica::leader_requests;
 
-pub(crate) use port::serve;
+pub(super) use port::serve;
 
 /// The Peer service.
 struct PeerService {
     host: Arc<Host>,
+    monitor: Arc<Monitor>,
+    trail: AuditTrail,
     refusals: Arc<Refusals>,
     /// Cancelled when the port is to close.
     closed: CancellationToken,
@@ -65,9 +71,11 @@ impl Refusals {
 }
 
 impl PeerService {
-    fn new(host: Arc<Host>, closed: CancellationToken) -> Self {
+    fn new(context: PortContext, closed: CancellationToken) -> Self {
         Self {
-            host,
+            host: context.host,
+            monitor: context.monitor,
+            trail: context.trail,
             refusals: Arc::default(),
             closed,
         }
@@ -92,13 +100,24 @@ impl PeerService {
             .map_or(Ok(()), Err)
     }
 
-    fn admit(&self, route: Option<&Route>) -> Result<Arc<Replica>, Status> {
+    /// Runs work that locks the state or reads the disk in the request runtime, because Raft's threads must not wait.
+    async fn off_raft<T: Send + 'static>(
+        &self,
+        work: impl Future<Output = T> + Send + 'static,
+    ) -> Result<T, Status> {
+        let task = AbortOnDropHandle::new(self.host.threads().requests.spawn(work));
+        task.await
+            .map_err(|error| Status::internal(error.to_string()))
+    }
+
+    /// This replica, if the request is meant for it.
+    fn addressee(&self, route: Option<&Route>) -> Result<&Arc<Replica>, Status> {
         let replica = self.host.replica().ok_or_else(|| {
             Status::unavailable(
                 "this replica is not in a cluster yet; create one with `quorate init`",
             )
         })?;
-        self.refusals.check(route, &replica)?;
+        self.refusals.check(route, replica)?;
         Ok(replica)
     }
 }
@@ -142,7 +161,7 @@ fn answer(body: Result<Bytes, RaftCallError>) -> Result<Response<PeerResponse>, 
 impl Peer for PeerService {
     async fn call(&self, request: Request<PeerRequest>) -> Result<Response<PeerResponse>, Status> {
         let request = request.into_inner();
-        let replica = self.admit(request.route.as_ref())?;
+        let replica = self.addressee(request.route.as_ref())?;
         let kind = match request.call() {
             PeerCall::Vote => CallKind::Vote,
             PeerCall::PreVote => CallKind::PreVote,
@@ -151,7 +170,7 @@ impl Peer for PeerService {
                 return Err(Status::invalid_argument("unknown peer request type"));
             }
         };
-        let consensus = replica.coordinator().consensus();
+        let consensus = replica.consensus();
         answer(consensus.answer(kind, &request.body).await)
     }
 
@@ -164,8 +183,9 @@ impl Peer for PeerService {
         let replica = self
             .host
             .replica()
+            .cloned()
             .ok_or_else(|| Status::unavailable("this replica is not in a cluster yet"))?;
-        let consensus = replica.coordinator().consensus().clone();
+        let consensus = replica.consensus().clone();
         let refusals = self.refusals.clone();
         // The first bad message ends the pipeline, and the sender is told why.
         let (end, ended) = oneshot::channel();
@@ -176,7 +196,7 @@ impl Peer for PeerService {
                 let request = AppendRequest::decode(&message.body).map_err(refused)?;
                 replica.note_leader(request.committed());
                 // Heartbeats need no room.
-                if request.has_entries() && !replica.health().takes_entries() {
+                if request.has_entries() && !replica.health().accepts_entries() {
                     return Err(Status::unavailable(
                         "the disk is full; cannot accept log entries until space is freed",
                     ));
@@ -215,13 +235,13 @@ impl Peer for PeerService {
                 "a snapshot must start with a header",
             ));
         };
-        let replica = self.admit(header.route.as_ref())?;
-        if !replica.health().has_room() {
+        let replica = self.addressee(header.route.as_ref())?;
+        if !replica.health().has_disk_space() {
             return Err(Status::unavailable(
                 "the disk is nearly full; cannot accept a snapshot until space is freed",
             ));
         }
-        let consensus = replica.coordinator().consensus();
+        let consensus = replica.consensus();
         let taken = consensus.take_snapshot(&header.vote, &header.meta);
         let mut snapshot = taken.map_err(refused)?;
         while let Some(part) = next_part(&mut parts).await? {
@@ -240,8 +260,8 @@ impl Peer for PeerService {
         request: Request<SnapshotProgressRequest>,
     ) -> Result<Response<SnapshotProgressResponse>, Status> {
         let request = request.into_inner();
-        let replica = self.admit(request.route.as_ref())?;
-        let consensus = replica.coordinator().consensus();
+        let replica = self.addressee(request.route.as_ref())?;
+        let consensus = replica.consensus();
         Ok(Response::new(SnapshotProgressResponse {
             next_chunk: consensus.snapshot_progress(&request.snapshot_id),
         }))
@@ -252,7 +272,7 @@ impl Peer for PeerService {
         request: Request<HelloRequest>,
     ) -> Result<Response<HelloResponse>, Status> {
         if let Some(route) = &request.get_ref().route {
-            self.admit(Some(route))?;
+            self.addressee(Some(route))?;
         }
         let identity = self.host.identity();
         let formed = self.host.is_formed();
@@ -291,10 +311,10 @@ impl Peer for PeerService {
         request: Request<StandingRequest>,
     ) -> Result<Response<StandingResponse>, Status> {
         let request = request.into_inner();
-        let replica = self.admit(request.route.as_ref())?;
+        let replica = self.addressee(request.route.as_ref())?;
         let asking = request.route.as_ref().map_or(0, |route| route.from);
         let position = (request.last_log_term, request.last_log_index);
-        let consensus = replica.coordinator().consensus();
+        let consensus = replica.consensus();
         let (removed, membership_index) = consensus.removed_since(MemberId(asking), position);
         Ok(Response::new(StandingResponse {
             removed,
@@ -307,13 +327,10 @@ impl Peer for PeerService {
         request: Request<RecordRequest>,
     ) -> Result<Response<RecordResponse>, Status> {
         let request = request.into_inner();
-        self.admit(request.route.as_ref())?;
-        // It reads the state, which a call may lock for long; Raft's threads must not wait for that.
-        let host = self.host.clone();
-        let recording = async move { host.take_record(request).await };
-        let number = AbortOnDropHandle::new(self.host.calls().spawn(recording))
-            .await
-            .map_err(|error| Status::internal(error.to_string()))??;
+        self.addressee(request.route.as_ref())?;
+        let trail = self.trail.clone();
+        let recording = async move { trail.append_record(request).await };
+        let number = self.off_raft(recording).await??;
         Ok(Response::new(RecordResponse { number }))
     }
 
@@ -321,8 +338,8 @@ impl Peer for PeerService {
         &self,
         request: Request<ReadIndexRequest>,
     ) -> Result<Response<ReadIndexResponse>, Status> {
-        let replica = self.admit(request.into_inner().route.as_ref())?;
-        let answer = leader_requests::read_index(replica.coordinator()).await?;
+        let replica = self.addressee(request.into_inner().route.as_ref())?;
+        let answer = leader_requests::read_index(replica).await?;
         Ok(Response::new(answer))
     }
 
@@ -331,13 +348,10 @@ impl Peer for PeerService {
         request: Request<RenewLeaseRequest>,
     ) -> Result<Response<RenewLeaseResponse>, Status> {
         let request = request.into_inner();
-        let replica = self.admit(request.route.as_ref())?;
-        // It may look for the lease on the disk; Raft's threads must not wait for that.
-        let coordinator = replica.coordinator().clone();
-        let id = request.lease_id;
-        let renewing = async move { leader_requests::renew_lease(&coordinator, id).await };
-        let renewed = AbortOnDropHandle::new(self.host.calls().spawn(renewing)).await;
-        let ttl_seconds = renewed.map_err(|error| Status::internal(error.to_string()))??;
+        let replica = self.addressee(request.route.as_ref())?;
+        let (replica, id) = (replica.clone(), request.lease_id);
+        let renewing = async move { leader_requests::renew_lease(&replica, id).await };
+        let ttl_seconds = self.off_raft(renewing).await??;
         Ok(Response::new(RenewLeaseResponse { ttl_seconds }))
     }
 
@@ -346,11 +360,9 @@ impl Peer for PeerService {
         request: Request<WithdrawRequest>,
     ) -> Result<Response<WithdrawResponse>, Status> {
         let request = request.into_inner();
-        let coordinator = self.admit(request.route.as_ref())?.coordinator().clone();
-        // It reads the state; Raft's threads must not wait for that.
-        let withdrawing = async move { leader_requests::withdraw(&coordinator, request).await };
-        let withdrawn = AbortOnDropHandle::new(self.host.calls().spawn(withdrawing)).await;
-        withdrawn.map_err(|error| Status::internal(error.to_string()))??;
+        let replica = self.addressee(request.route.as_ref())?.clone();
+        let withdrawing = async move { leader_requests::withdraw(&replica, request).await };
+        self.off_raft(withdrawing).await??;
         Ok(Response::new(WithdrawResponse {}))
     }
 
@@ -359,24 +371,18 @@ impl Peer for PeerService {
         request: Request<ActivityRequest>,
     ) -> Result<Response<ActivityResponse>, Status> {
         let request = request.into_inner();
-        let coordinator = self.admit(request.route.as_ref())?.coordinator().clone();
-        // It goes through all watch streams; Raft's threads must not wait for that.
-        let listing = async move { coordinator.etcd().own_activity(&request) };
-        let listed = AbortOnDropHandle::new(self.host.calls().spawn(listing)).await;
-        Ok(Response::new(
-            listed.map_err(|error| Status::internal(error.to_string()))?,
-        ))
+        let replica = self.addressee(request.route.as_ref())?.clone();
+        let listing = async move { replica.etcd().own_activity(&request) };
+        Ok(Response::new(self.off_raft(listing).await?))
     }
 
     async fn verify_backup(
         &self,
         request: Request<VerifyBackupRequest>,
     ) -> Result<Response<VerifyBackupResponse>, Status> {
-        let (host, replica) = (
-            self.host.clone(),
-            self.admit(request.into_inner().route.as_ref())?,
-        );
-        let verifying = async move { backup::verification::run_here(&host, &replica).await };
+        let replica = self.addressee(request.into_inner().route.as_ref())?.clone();
+        let monitor = self.monitor.clone();
+        let verifying = async move { backup::verification::run_here(&monitor, &replica).await };
         let verifying = AbortOnDropHandle::new(self.host.threads().background.spawn(verifying));
         let outcome = self.closed.run_until_cancelled(verifying).await;
         let outcome = outcome.ok_or_else(|| Status::unavailable("this replica is stopping"))?;
@@ -390,29 +396,28 @@ impl Peer for PeerService {
         request: Request<HealthRequest>,
     ) -> Result<Response<HealthResponse>, Status> {
         let route = request.into_inner().route;
-        let replica = self.admit(route.as_ref())?;
-        let consensus = replica.coordinator().consensus();
+        let replica = self.addressee(route.as_ref())?;
+        let consensus = replica.consensus();
         let asking = MemberId(route.map_or(0, |route| route.from));
         let (acknowledged_term, acknowledged_index) = consensus.acknowledged_by(asking);
         let state = consensus.store();
         let row_hashes = state.machine().checks().hashes();
         let told = replica.health().to_response(&state.marks(), &row_hashes);
-        let health = self.host.health();
-        let coordinator = replica.coordinator();
+        let health = health(&self.host);
         // The leader also reports the cluster's alarms, which the others do not know.
         let own = health.alarms.into_iter();
-        let own = own.filter(|(alarm, _)| coordinator.is_leading() || !alarm.is_of_cluster());
+        let own = own.filter(|(alarm, _)| replica.node().is_leading() || !alarm.is_of_cluster());
         let alarms = own.map(|(alarm, text)| Alarm {
             name: alarm.name().to_owned(),
             text,
         });
-        let latest = self.host.history().latest();
+        let latest = self.monitor.history.latest();
         Ok(Response::new(HealthResponse {
             role: consensus.status().role.name().to_owned(),
-            leading: coordinator.is_leading(),
+            leading: replica.node().is_leading(),
             health: health.condition.name().to_owned(),
             health_reason: health.reason,
-            applied_index: coordinator.applied_index(),
+            applied_index: replica.node().applied_index(),
             memory_bytes: latest.memory_bytes,
             measures: latest.measures.clone(),
             running_out: latest.running_out.clone(),
@@ -424,7 +429,7 @@ impl Peer for PeerService {
             settings: Some(SharedSettings {
                 values: self.host.settings().shared(),
             }),
-            backup_target: coordinator.backup().settings().store.redacted_url(),
+            backup_target: replica.backup().settings().store.redacted_url(),
             acknowledged_term,
             acknowledged_index,
             stalled: consensus.leading_term().is_some() && replica.is_stalled(),

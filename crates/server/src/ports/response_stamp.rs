@@ -1,14 +1,13 @@
 //! Stamps responses with the applied log index and the leader's epoch, so that clients and checkers can tell which
 //! leader responded. Responses that a follower serves locally have no stamp.
 
-use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
 
 use http::HeaderValue;
 use quorate_rpc::forward::CaughtUp;
 use quorate_rpc::headers;
-use tower::{Layer, Service};
+use quorate_rpc::middleware::{Handling, HttpService, Middleware, defer};
+use tonic::body::Body;
 
 use crate::replica::host::Host;
 
@@ -16,50 +15,21 @@ use crate::replica::host::Host;
 #[derive(Clone)]
 pub(crate) struct StampLayer(pub(crate) Arc<Host>);
 
-impl<S> Layer<S> for StampLayer {
-    type Service = Stamp<S>;
+quorate_rpc::impl_layer!(StampLayer);
 
-    fn layer(&self, inner: S) -> Stamp<S> {
-        Stamp {
-            inner,
-            host: self.0.clone(),
-        }
-    }
-}
-
-/// The service of [`StampLayer`].
-#[derive(Clone)]
-pub(crate) struct Stamp<S> {
-    inner: S,
-    host: Arc<Host>,
-}
-
-impl<S, B, R> Service<http::Request<B>> for Stamp<S>
-where
-    S: Service<http::Request<B>, Response = http::Response<R>>,
-    S::Future: Send + 'static,
-{
-    type Response = S::Response;
-    type Error = S::Error;
-    type Future =
-        Pin<Box<dyn Future<Output = Result<http::Response<R>, S::Error>> + Send + 'static>>;
-
-    fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), S::Error>> {
-        self.inner.poll_ready(cx)
-    }
-
-    fn call(&mut self, request: http::Request<B>) -> Self::Future {
-        let host = self.host.clone();
+impl Middleware for StampLayer {
+    fn call<S: HttpService>(&self, inner: &mut S, request: http::Request<Body>) -> Handling<S> {
+        let host = self.0.clone();
         let is_forwarded = request.headers().contains_key(headers::FORWARDED);
-        let answering = self.inner.call(request);
-        Box::pin(async move {
+        let answering = inner.call(request);
+        defer(async move {
             let mut response = answering.await?;
             // A replica that has just been replaced may still have its epoch.
             if response.extensions().get::<CaughtUp>().is_none()
                 && let Some(replica) = host.replica()
             {
-                let epoch = replica.coordinator().node().serving_term();
-                let machine = replica.coordinator().consensus().store().machine();
+                let epoch = replica.node().serving_term();
+                let machine = replica.consensus().store().machine();
                 let map = response.headers_mut();
                 // The follower needs it to read its own writes, even if the epoch has ended since.
                 if epoch.is_some() || is_forwarded {

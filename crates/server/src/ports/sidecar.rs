@@ -5,7 +5,9 @@ use std::sync::Arc;
 use quorate_rpc::sidecar::{ReplicaStatus, SidecarTarget};
 use tokio::runtime::Handle;
 
+use crate::membership::attributes::attributes_of;
 use crate::monitor::Condition;
+use crate::monitor::status::health_without_alarms;
 use crate::replica::host::Host;
 
 /// One port of this replica.
@@ -17,11 +19,11 @@ pub(crate) struct SidecarPort {
 impl SidecarTarget for SidecarPort {
     fn sidecar_status(&self) -> ReplicaStatus {
         let host = &*self.host;
-        let condition = host.health_within().condition;
+        let condition = health_without_alarms(host).condition;
         let mut status = ReplicaStatus {
             // While disks are stalled, reads and lease renewals continue, and no other replica could do more.
             is_serving: matches!(condition, Condition::Ready | Condition::Stalled)
-                && host.is_open(),
+                && host.are_ports_open(),
             is_etcd_port: self.is_etcd_port,
             health: condition.name().to_owned(),
             ..ReplicaStatus::default()
@@ -29,17 +31,18 @@ impl SidecarTarget for SidecarPort {
         let Some(replica) = host.replica() else {
             return status;
         };
-        let (identity, coordinator) = (replica.identity(), replica.coordinator());
+        let identity = replica.identity();
         status.cluster_id.clone_from(&identity.cluster_id);
         status.node_id = identity.node_id.0;
-        status.is_leader = coordinator.is_leading();
-        for (id, member) in coordinator.consensus().members() {
-            let url = host.attributes_of(id).unwrap_or_default().etcd_url;
+        status.is_leader = replica.node().is_leading();
+        for (id, member) in replica.consensus().members() {
+            let url = attributes_of(host, id).unwrap_or_default().etcd_url;
             status
                 .etcd_addresses
                 .extend(url.split_once("://").map(|(_, address)| address.to_owned()));
             if id == identity.node_id && host.settings().serves_milvus() {
-                status.datacoord_address = coordinator
+                status.datacoord_address = replica
+                    .coordinator()
                     .settings()
                     .datacoord_address(&member.client_addr);
             }

@@ -72,7 +72,7 @@ impl FileBudget {
     }
 
     /// The seats for connections to the clients' port.
-    pub(crate) fn places(&self) -> ConnectionSlots {
+    pub(crate) fn connection_slots(&self) -> ConnectionSlots {
         let Self { limit, clients, .. } = self;
         ConnectionSlots::new(
             *clients,

@@ -56,7 +56,7 @@ fn for_background() -> usize {
 #[derive(Clone, Debug)]
 pub(crate) struct Handles {
     pub(crate) raft: Handle,
-    pub(crate) calls: Handle,
+    pub(crate) requests: Handle,
     pub(crate) background: Handle,
     pub(crate) probes: Handle,
 }
@@ -76,7 +76,7 @@ impl Handles {
     /// Records how long a task that is ready waits for the threads of each runtime.
     pub(crate) async fn sample_delays(&self) -> Infallible {
         let mut samplers = JoinSet::new();
-        let runtimes = [&self.raft, &self.calls, &self.background];
+        let runtimes = [&self.raft, &self.requests, &self.background];
         for (name, runtime) in metrics::THREADS.into_iter().zip(runtimes) {
             let sampling = run_restarting("queue-delay", move || sample_delay(name));
             samplers.spawn_on(sampling, runtime);
@@ -96,7 +96,7 @@ async fn sample_delay(threads: &'static str) -> Infallible {
 
 /// The runtimes beside Raft's. Dropping this ends their tasks.
 pub(crate) struct Runtimes {
-    calls: OwnRuntime,
+    requests: OwnRuntime,
     background: OwnRuntime,
     probes: OwnRuntime,
 }
@@ -105,7 +105,7 @@ impl Runtimes {
     pub(crate) fn start() -> io::Result<Self> {
         let calls = std::env::var_os(WORKERS).is_none().then(for_calls);
         Ok(Self {
-            calls: OwnRuntime::start("calls", calls)?,
+            requests: OwnRuntime::start("calls", calls)?,
             background: OwnRuntime::start("background", Some(for_background()))?,
             probes: OwnRuntime::start("probes", Some(1))?,
         })
@@ -115,7 +115,7 @@ impl Runtimes {
     pub(crate) fn handles(&self) -> Handles {
         Handles {
             raft: Handle::current(),
-            calls: self.calls.handle.clone(),
+            requests: self.requests.handle.clone(),
             background: self.background.handle.clone(),
             probes: self.probes.handle.clone(),
         }

@@ -32,7 +32,7 @@ impl DiskState {
 
 /// What follows from the free room on a disk.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct DiskRoom {
+pub struct DiskSpace {
     /// Nearly full.
     pub low: bool,
     /// The reserve is held.
@@ -41,7 +41,7 @@ pub struct DiskRoom {
     pub out: bool,
 }
 
-impl DiskRoom {
+impl DiskSpace {
     /// The next state with `free` bytes left, the reserve not included.
     #[must_use]
     pub fn next(self, free: u64, config: &DiskConfig) -> Self {
@@ -118,7 +118,7 @@ mod tests {
             alarm_clears_at: 160,
             ..DiskConfig::default()
         };
-        let mut room = DiskRoom::default();
+        let mut room = DiskSpace::default();
         // Free room of a disk that fills up and is emptied: low, reserve held, out.
         let table = [
             (500, false, true, false),
@@ -140,7 +140,7 @@ mod tests {
         ];
         for (free, low, reserve, out) in table {
             room = room.next(free, &config);
-            assert_eq!(room, DiskRoom { low, reserve, out }, "{free} left");
+            assert_eq!(room, DiskSpace { low, reserve, out }, "{free} left");
         }
     }
 }

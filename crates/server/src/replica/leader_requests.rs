@@ -3,10 +3,10 @@
 use std::pin::pin;
 use std::time::Duration;
 
-use quorate_coord::Coordinator;
 use quorate_etcd::Candidate;
 use quorate_etcd::api::LeaseRevokeRequest;
 use quorate_etcd_server::EtcdError;
+use quorate_leadership::Consistency::Linearizable;
 use quorate_raft_store::MemberId;
 use quorate_rpc::PeerLink;
 use quorate_rpc::answer_wait;
@@ -17,31 +17,28 @@ use quorate_rpc::status::not_applied;
 use tokio::time::{Instant, sleep, timeout_at};
 use tonic::{Code, Status};
 
-use super::host::Host;
+use super::Replica;
 
 /// Confirms that this replica leads. Returns the index up to which another replica must apply the log to read what was
 /// acknowledged before.
-pub(crate) async fn read_index(coordinator: &Coordinator) -> Result<ReadIndexResponse, Status> {
-    let confirmed = coordinator.barrier().await;
+pub(crate) async fn read_index(replica: &Replica) -> Result<ReadIndexResponse, Status> {
+    let confirmed = replica.node().barrier(Linearizable).await;
     confirmed.map_err(|error| EtcdError::from(error).to_grpc())?;
     Ok(ReadIndexResponse {
-        index: coordinator.applied_index(),
-        milvus_paths: coordinator.milvus_paths(),
+        index: replica.node().applied_index(),
+        milvus_paths: replica.coordinator().milvus_paths(),
     })
 }
 
 /// Renews a lease as the leader. Returns its new time to live in seconds; 0 = there is no such lease.
-pub(crate) async fn renew_lease(coordinator: &Coordinator, id: i64) -> Result<i64, Status> {
-    let renewed = coordinator.etcd().renew_lease(id).await;
+pub(crate) async fn renew_lease(replica: &Replica, id: i64) -> Result<i64, Status> {
+    let renewed = replica.etcd().renew_lease(id).await;
     renewed.map_err(|error| error.to_grpc())
 }
 
 /// Deletes, as the leader, the key of a client that waited for a lock.
-pub(crate) async fn withdraw(
-    coordinator: &Coordinator,
-    request: WithdrawRequest,
-) -> Result<(), Status> {
-    let etcd = coordinator.etcd();
+pub(crate) async fn withdraw(replica: &Replica, request: WithdrawRequest) -> Result<(), Status> {
+    let etcd = replica.etcd();
     let candidate = Candidate {
         name: request.name,
         key: request.key,
@@ -57,14 +54,14 @@ pub(crate) async fn withdraw(
 
 /// What only the leader knows.
 #[tonic::async_trait]
-pub(crate) trait Question: Copy + Send + Sync {
-    type Answer: Send;
+pub(crate) trait LeaderRequest: Copy + Send + Sync {
+    type Response: Send;
 
     /// Answers as the leader.
-    async fn answer_locally(self, coordinator: &Coordinator) -> Result<Self::Answer, Status>;
+    async fn execute_locally(self, replica: &Replica) -> Result<Self::Response, Status>;
 
     /// Asks the replica that leads.
-    async fn ask_peer(self, leader: &PeerLink, timeout: Duration) -> Result<Self::Answer, Status>;
+    async fn send(self, leader: &PeerLink, timeout: Duration) -> Result<Self::Response, Status>;
 }
 
 /// Asks up to which index the log must be applied to read what was acknowledged before.
@@ -72,18 +69,14 @@ pub(crate) trait Question: Copy + Send + Sync {
 pub(crate) struct ReadIndex;
 
 #[tonic::async_trait]
-impl Question for ReadIndex {
-    type Answer = ReadIndexResponse;
+impl LeaderRequest for ReadIndex {
+    type Response = ReadIndexResponse;
 
-    async fn answer_locally(self, coordinator: &Coordinator) -> Result<ReadIndexResponse, Status> {
-        read_index(coordinator).await
+    async fn execute_locally(self, replica: &Replica) -> Result<ReadIndexResponse, Status> {
+        read_index(replica).await
     }
 
-    async fn ask_peer(
-        self,
-        leader: &PeerLink,
-        timeout: Duration,
-    ) -> Result<ReadIndexResponse, Status> {
+    async fn send(self, leader: &PeerLink, timeout: Duration) -> Result<ReadIndexResponse, Status> {
         leader.read_index(timeout).await
     }
 }
@@ -93,27 +86,27 @@ impl Question for ReadIndex {
 pub(crate) struct RenewLease(pub(crate) i64);
 
 #[tonic::async_trait]
-impl Question for RenewLease {
-    type Answer = i64;
+impl LeaderRequest for RenewLease {
+    type Response = i64;
 
-    async fn answer_locally(self, coordinator: &Coordinator) -> Result<i64, Status> {
-        renew_lease(coordinator, self.0).await
+    async fn execute_locally(self, replica: &Replica) -> Result<i64, Status> {
+        renew_lease(replica, self.0).await
     }
 
-    async fn ask_peer(self, leader: &PeerLink, timeout: Duration) -> Result<i64, Status> {
+    async fn send(self, leader: &PeerLink, timeout: Duration) -> Result<i64, Status> {
         leader.renew_lease(self.0, timeout).await
     }
 }
 
 #[tonic::async_trait]
-impl Question for &WithdrawRequest {
-    type Answer = ();
+impl LeaderRequest for &WithdrawRequest {
+    type Response = ();
 
-    async fn answer_locally(self, coordinator: &Coordinator) -> Result<(), Status> {
-        withdraw(coordinator, self.clone()).await
+    async fn execute_locally(self, replica: &Replica) -> Result<(), Status> {
+        withdraw(replica, self.clone()).await
     }
 
-    async fn ask_peer(self, leader: &PeerLink, timeout: Duration) -> Result<(), Status> {
+    async fn send(self, leader: &PeerLink, timeout: Duration) -> Result<(), Status> {
         leader.withdraw(self.clone(), timeout).await
     }
 }
@@ -128,70 +121,70 @@ fn unanswered() -> Status {
 
 /// The error that a caller gets for another replica's refusal. A late leader must not look like the end of the caller's
 /// own deadline: client libraries do not retry after that. A broken connection comes back as `Unknown`.
-pub(crate) fn passed_on(refusal: Status) -> Status {
+pub(crate) fn retryable_status(refusal: Status) -> Status {
     match refusal.code() {
         Code::DeadlineExceeded | Code::Cancelled | Code::Unknown => unanswered(),
         _ => refusal,
     }
 }
 
-impl Host {
-    /// Asks the leader, and retries for up to [`PATIENCE`].
-    pub(crate) async fn ask_leader<Q: Question>(&self, question: Q) -> Result<Q::Answer, Status> {
-        let until = Instant::now() + PATIENCE;
-        loop {
-            match self.ask_once(question, until).await {
-                Ok(answer) => return Ok(answer),
-                // An earlier release leads, which knows nothing of this API.
-                Err(refusal) if refusal.code() == Code::Unimplemented => {
-                    return Err(Status::unavailable("etcdserver: not capable"));
-                }
-                Err(refusal) => self.next_leader(refusal, until).await?,
-            }
-        }
+impl Replica {
+    /// Sends a request to the leader, and [retries](Self::retry) it.
+    pub(crate) async fn send_to_leader<Q: LeaderRequest>(
+        &self,
+        question: Q,
+    ) -> Result<Q::Response, Status> {
+        self.retry(|until| self.send_once(question, until)).await
     }
 
-    /// Waits for a leader after a refusal, so that the caller can try again. `until` is [`PATIENCE`] after the first
-    /// attempt.
-    ///
-    /// # Errors
-    /// The refusal, if no leader would answer otherwise, or time is up.
-    pub(crate) async fn next_leader(&self, refusal: Status, until: Instant) -> Result<(), Status> {
-        // Another leader, or the same one later, may answer.
-        let is_passing = refusal.code() == Code::Unavailable;
-        let pause = retry_pause(until - PATIENCE);
-        if !is_passing || Instant::now() + pause >= until {
-            return Err(refusal);
+    /// Repeats an attempt while the leader is unavailable, for up to [`PATIENCE`]. Each attempt gets that deadline.
+    pub(crate) async fn retry<T, F>(&self, attempt: impl Fn(Instant) -> F) -> Result<T, Status>
+    where
+        F: Future<Output = Result<T, Status>>,
+    {
+        let began = Instant::now();
+        let until = began + PATIENCE;
+        loop {
+            let error = match attempt(until).await {
+                // The leader runs a release without the etcd API.
+                Err(error) if error.code() == Code::Unimplemented => {
+                    return Err(Status::unavailable("etcdserver: not capable"));
+                }
+                Err(error) if error.code() == Code::Unavailable => error,
+                result => return result,
+            };
+            let pause = retry_pause(began);
+            if Instant::now() + pause >= until {
+                return Err(error);
+            }
+            sleep(pause).await;
+            // The next attempt shows whether there is a leader.
+            let _ = timeout_at(until, self.node().settled()).await;
         }
-        sleep(pause).await;
-        // The next round shows whether there is a leader.
-        let _ = timeout_at(until, self.settled()).await;
-        Ok(())
     }
 
     /// Asks the leader, or whoever is believed to lead.
     ///
     /// # Errors
     /// There is none, it refuses, or it does not answer in time.
-    pub(crate) async fn ask_once<Q: Question>(
+    pub(crate) async fn send_once<Q: LeaderRequest>(
         &self,
         question: Q,
         until: Instant,
-    ) -> Result<Q::Answer, Status> {
-        let replica = self.replica().ok_or_else(unled)?;
-        let leader = self.leader();
+    ) -> Result<Q::Response, Status> {
+        let leader = self.node().leader();
         let link = match &leader {
-            LeaderLocation::Here => return question.answer_locally(replica.coordinator()).await,
+            LeaderLocation::Here => return question.execute_locally(self).await,
             LeaderLocation::Unknown => return Err(unled()),
-            LeaderLocation::There(leader) => self.link_to(MemberId(leader.id))?,
+            LeaderLocation::There(leader) => self.links().connected(MemberId(leader.id))?,
         };
         let timeout = until.saturating_duration_since(Instant::now());
-        let answer = pin!(question.ask_peer(&link, timeout));
+        let answer = pin!(question.send(&link, timeout));
         let answer =
-            answer_wait::wait_for_answer(timeout, || self.leader() == leader, answer).await;
+            answer_wait::wait_for_answer(timeout, || self.node().leader() == leader, answer).await;
         answer
             .unwrap_or_else(|_| Err(unanswered()))
-            .map_err(passed_on)
+            .map_err(retryable_status)
     }
 }
 
@@ -207,9 +200,9 @@ mod tests {
             Status::unknown("transport error"),
         ];
         for refusal in unanswered {
-            assert_eq!(passed_on(refusal).code(), Code::Unavailable);
+            assert_eq!(retryable_status(refusal).code(), Code::Unavailable);
         }
         let many = Status::resource_exhausted("etcdserver: too many requests");
-        assert_eq!(passed_on(many).code(), Code::ResourceExhausted);
+        assert_eq!(retryable_status(many).code(), Code::ResourceExhausted);
     }
 }

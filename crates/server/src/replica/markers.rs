@@ -8,23 +8,23 @@ use quorate_raft_store::DataDir;
 use crate::ServerError;
 
 /// A reason not to serve, with the file that holds it; the file is there only in a folder that is out of use.
-pub(crate) struct Retired {
+pub(crate) struct Marker {
     file: &'static str,
     error: fn(String) -> ServerError,
 }
 
 /// The cluster has removed this member.
-pub(crate) const REMOVED: Retired = Retired {
+pub(crate) const REMOVED: Marker = Marker {
     file: "REMOVED",
     error: ServerError::Removed,
 };
 /// Its data differs from the others', or is damaged.
-pub(crate) const OUT_OF_SERVICE: Retired = Retired {
+pub(crate) const OUT_OF_SERVICE: Marker = Marker {
     file: "OUT_OF_SERVICE",
     error: ServerError::OutOfService,
 };
 
-impl Retired {
+impl Marker {
     /// Writes the reason into the folder.
     pub(crate) fn write_reason(&self, folder: &DataDir, reason: &str) {
         let write = || {

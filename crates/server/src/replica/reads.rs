@@ -1,69 +1,142 @@
-//! Follower reads of the metadata. `quorate-rpc` lists the eligible methods (`calls/table.rs`) and forwards a request
-//! that this replica cannot serve.
+//! Linearizable reads on a follower, for the etcd API and for the metadata. A reader waits until this replica has
+//! applied the leader's read index. One ReadIndex request serves all readers that were queued before it was sent.
 
 use std::convert::Infallible;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
+use quorate_etcd_server::EtcdError;
+use quorate_leadership::ApiError;
+use quorate_leadership::Consistency::Linearizable;
+use quorate_rpc::etcd::PATIENCE;
+use tokio::sync::{Mutex, mpsc, oneshot};
 use tokio::time::Instant;
 use tonic::Status;
 
-use super::host::Host;
+use super::Replica;
 use super::leader_requests::ReadIndex;
-use super::read_queue::ReadQueue;
 
-/// How long the leader may take to say how far the log is.
-const QUESTION_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long a call waits for this replica to apply that, before it goes to the leader. Followers learn of a commit some
-/// milliseconds after the leader.
-const APPLY_TIMEOUT: Duration = Duration::from_millis(100);
+/// Further readers are rejected.
+const WAITING_MAX: usize = 16_384;
+/// ReadIndex requests in flight. With a second one, a reader that arrives during the first need not wait for its end.
+const ROUNDS_MAX: usize = 2;
+/// How long a round waits until the read index is applied. Followers learn of a commit milliseconds after the leader.
+const ROUND_APPLY_TIMEOUT: Duration = Duration::from_millis(100);
+/// How much longer a reader waits for that if it cannot be forwarded.
+const APPLY_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// What these reads share.
-#[derive(Default)]
-pub(crate) struct OwnReads {
-    queue: ReadQueue,
-    /// The log index that was not applied here in time; 0 = none. Until it is, no call waits for this replica.
+type Reader = oneshot::Sender<Result<Round, Status>>;
+
+/// The result of one ReadIndex request.
+#[derive(Clone, Copy)]
+struct Round {
+    index: u64,
+    /// Whether the leader has the same Milvus settings. They affect the paths in a response.
+    has_same_settings: bool,
+}
+
+/// The readers that wait for a round.
+pub(super) struct ReadQueue {
+    queue: mpsc::Sender<Reader>,
+    waiting: Mutex<mpsc::Receiver<Reader>>,
+    /// The last read index that a round gave up waiting for.
     missed: AtomicU64,
 }
 
-impl Host {
-    /// See [`has_caught_up`](quorate_rpc::Leadership::has_caught_up).
-    pub(crate) async fn catch_up_soon(&self) -> bool {
-        let reads = self.own_reads();
-        let missed = reads.missed.load(Ordering::Relaxed);
-        if missed > 0 {
-            let Ok(coordinator) = self.coordinator() else {
-                return false;
-            };
-            if coordinator.applied_index() < missed {
-                return false;
-            }
-            reads.missed.store(0, Ordering::Relaxed);
+impl Default for ReadQueue {
+    fn default() -> Self {
+        let (queue, waiting) = mpsc::channel(WAITING_MAX);
+        Self {
+            queue,
+            waiting: Mutex::new(waiting),
+            missed: AtomicU64::new(0),
         }
-        matches!(reads.queue.wait().await, Some(Ok(())))
     }
 }
 
-/// Lets the calls go on that wait for this replica. Never ends.
-pub(crate) async fn serve(host: &Host) -> Infallible {
-    host.own_reads().queue.serve(|| follow_leader(host)).await
+impl ReadQueue {
+    /// Waits for a round that begins after this call.
+    async fn next_round(&self) -> Result<Round, Status> {
+        let (reader, round) = oneshot::channel();
+        let full = |_| etcd_status(ApiError::Overloaded("too many pending reads".into()));
+        self.queue.try_send(reader).map_err(full)?;
+        let stopping = |_| Err(Status::unavailable("this replica is stopping"));
+        round.await.unwrap_or_else(stopping)
+    }
 }
 
-/// Asks only once. Whatever is wrong with the leader, the call finds out when it is forwarded.
-async fn follow_leader(host: &Host) -> Result<(), Status> {
-    let until = Instant::now() + QUESTION_TIMEOUT;
-    let told = host.ask_once(ReadIndex, until).await?;
-    let coordinator = host.coordinator()?;
-    if told.milvus_paths != coordinator.milvus_paths() {
-        let problem = "the leader has different Milvus settings";
-        return Err(Status::failed_precondition(problem));
+fn etcd_status(error: ApiError) -> Status {
+    EtcdError::from(error).to_grpc()
+}
+
+impl Replica {
+    /// Waits until this replica has applied everything that was acknowledged before this call. etcd reads use it: they
+    /// are never forwarded, so they wait through an election.
+    ///
+    /// # Errors
+    /// There is no leader for too long, this replica lags too far behind, or too many readers wait.
+    pub(crate) async fn catch_up(&self) -> Result<(), Status> {
+        if self.node().is_leading() && self.node().barrier(Linearizable).await.is_ok() {
+            return Ok(());
+        }
+        let Round { index, .. } = self.retry(|_| self.reads.next_round()).await?;
+        if self.node().applied_index() >= index {
+            return Ok(());
+        }
+        let applied = self.consensus().wait_applied(index, APPLY_TIMEOUT).await;
+        applied.map_err(|error| etcd_status(error.into()))
     }
-    let consensus = coordinator.consensus();
-    let applied = consensus.wait_applied(told.index, APPLY_TIMEOUT).await;
-    applied.map_err(|late| {
-        host.own_reads().missed.store(told.index, Ordering::Relaxed);
-        Status::unavailable(late.to_string())
-    })
+
+    /// Like [`catch_up`](Self::catch_up), but only for one round. Metadata reads use it, and are forwarded to the leader
+    /// if it returns false.
+    pub(crate) async fn try_catch_up(&self) -> bool {
+        let has_applied = |index| self.node().applied_index() >= index;
+        // While this replica lags, waiting would only delay the request.
+        if !has_applied(self.reads.missed.load(Ordering::Relaxed)) {
+            return false;
+        }
+        let round = self.reads.next_round().await;
+        round.is_ok_and(|round| round.has_same_settings && has_applied(round.index))
+    }
+
+    /// Runs the rounds.
+    pub(crate) async fn serve_reads(&self) -> Infallible {
+        let mut waiting = self.reads.waiting.lock().await;
+        let mut rounds = FuturesUnordered::new();
+        let mut readers = Vec::new();
+        loop {
+            tokio::select! {
+                _ = waiting.recv_many(&mut readers, WAITING_MAX), if rounds.len() < ROUNDS_MAX => {
+                    rounds.push(self.run_round(std::mem::take(&mut readers)));
+                }
+                Some(()) = rounds.next(), if !rounds.is_empty() => {}
+            }
+        }
+    }
+
+    async fn run_round(&self, readers: Vec<Reader>) {
+        let response = self.send_once(ReadIndex, Instant::now() + PATIENCE).await;
+        let round = response.map(|response| Round {
+            index: response.index,
+            has_same_settings: response.milvus_paths == self.coordinator().milvus_paths(),
+        });
+        if let Ok(Round { index, .. }) = round
+            && self.node().applied_index() < index
+            && self
+                .consensus()
+                .wait_applied(index, ROUND_APPLY_TIMEOUT)
+                .await
+                .is_err()
+        {
+            self.reads.missed.store(index, Ordering::Relaxed);
+        }
+        for reader in readers {
+            // The reader may have given up.
+            let _ = reader.send(round.clone());
+        }
+    }
 }
 
 #[cfg(test)]

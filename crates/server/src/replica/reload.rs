@@ -4,7 +4,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_coord::alarm::Alarm;
+use quorate_admin::alarm::Alarm;
 use quorate_rpc::proto::quorate::admin::{ChangedSetting, ReloadConfigResponse};
 use tokio::sync::Notify;
 

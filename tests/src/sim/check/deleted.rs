@@ -4,9 +4,10 @@
 
 use std::time::Duration;
 
-use quorate_coord::{Coordinator, wire};
+use quorate_coord::wire;
 use quorate_meta::model::{JobStage, SegmentState};
 use quorate_meta::{SegmentId, State};
+use quorate_server::Subsystems;
 
 use crate::sim::replica::Cluster;
 
@@ -46,7 +47,7 @@ pub(in crate::sim) fn judge(cluster: &Cluster, path: &str, age: Duration) -> Vec
         .all_running()
         .into_iter()
         .max_by_key(|(_, running)| {
-            let applied = running.coordinator.consensus().store().applied();
+            let applied = running.subsystems.node.consensus().store().applied();
             applied.log_id.map(|id| id.index)
         });
     let (Some(name), Some((_, running))) = (understand(path), newest) else {
@@ -55,12 +56,12 @@ pub(in crate::sim) fn judge(cluster: &Cluster, path: &str, age: Duration) -> Vec
     let tolerance = cluster.config.policy.gc.missing_tolerance;
     let is_young = age < tolerance.saturating_sub(CLOCKS_APART);
     let problem = match name {
-        Name::Log { segment, log_id } => log(&running.coordinator, segment, log_id, is_young),
+        Name::Log { segment, log_id } => log(&running.subsystems, segment, log_id, is_young),
         Name::Index { build, version } => {
-            index(&running.coordinator.state(), build, version, is_young)
+            index(&running.subsystems.node.state(), build, version, is_young)
         }
         Name::Centroids { plan, version } => {
-            centroids(&running.coordinator.state(), plan, version, is_young)
+            centroids(&running.subsystems.node.state(), plan, version, is_young)
         }
     };
     problem
@@ -69,8 +70,8 @@ pub(in crate::sim) fn judge(cluster: &Cluster, path: &str, age: Duration) -> Vec
         .collect()
 }
 
-fn log(coordinator: &Coordinator, id: SegmentId, log_id: i64, is_young: bool) -> Option<String> {
-    let state = coordinator.state();
+fn log(subsystems: &Subsystems, id: SegmentId, log_id: i64, is_young: bool) -> Option<String> {
+    let state = subsystems.node.state();
     let mut tries = state.live_compactions();
     let tried = tries.find(|task| {
         let current = task.current_attempt();
@@ -90,7 +91,8 @@ fn log(coordinator: &Coordinator, id: SegmentId, log_id: i64, is_young: bool) ->
         return Some(format!("segment {holder} took it over"));
     }
     let files = match state.segment(id) {
-        Some(_) => coordinator
+        Some(_) => subsystems
+            .node
             .consensus()
             .store()
             .with_view(|view| wire::read_files(view, id))

@@ -53,7 +53,7 @@ async fn come_and_go(client: &Client, prefix: &str) -> Option<()> {
             .session()
             .ask("fill", PATIENCE, Repeat::IfUntouched, |replica| {
                 let txn = txn.clone();
-                async move { replica.etcd().txn("", txn).await.map_err(definite) }
+                async move { replica.etcd.txn("", txn).await.map_err(definite) }
             })
             .await;
         filled = written.ok()?.value.header?.revision;
@@ -70,7 +70,7 @@ async fn come_and_go(client: &Client, prefix: &str) -> Option<()> {
             let delete = delete.clone();
             async move {
                 replica
-                    .etcd()
+                    .etcd
                     .delete_range("", delete)
                     .await
                     .map_err(definite)

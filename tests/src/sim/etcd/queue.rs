@@ -4,10 +4,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_coord::{CoordError, Coordinator};
+use quorate_coord::ApiError;
 use quorate_etcd::{Candidate, enter, resign};
 use quorate_jepsen::etcd::Asker;
 use quorate_jepsen::history::{Call, Leasing, Outcome as End};
+use quorate_server::Subsystems;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -90,7 +91,7 @@ async fn take_place(client: &Client, lock: &str, lease: i64) -> Option<Candidate
         .session()
         .ask("enter", CHANGE, Repeat::Always, |replica| {
             let request = request.clone();
-            async move { replica.etcd().txn("", request).await.map_err(definite) }
+            async move { replica.etcd.txn("", request).await.map_err(definite) }
         })
         .await;
     Candidate::entered(lock.to_owned().into(), &entered.ok()?.value)
@@ -112,20 +113,17 @@ async fn has_turn(client: &Client, candidate: &Candidate, is_first_wait: bool) -
 /// Whether the candidate is there when nobody is before it any more.
 async fn wait(
     cluster: Arc<Cluster>,
-    replica: Arc<Coordinator>,
+    replica: Arc<Subsystems>,
     candidate: Candidate,
     is_first_wait: bool,
-) -> Result<bool, CoordError> {
-    let waited = replica
-        .etcd()
-        .wait_turn(&candidate, Default::default())
-        .await;
+) -> Result<bool, ApiError> {
+    let waited = replica.etcd.wait_turn(&candidate, Default::default()).await;
     // Who has just entered, and finds nobody before them, needs no second look.
     if waited.map_err(definite)? && is_first_wait {
         return Ok(true);
     }
     catch_up(&cluster, &replica).await?;
-    let own = replica.etcd().range(candidate.own_key()).await;
+    let own = replica.etcd.range(candidate.own_key()).await;
     Ok(candidate.is_there(&own.map_err(definite)?.kvs))
 }
 
@@ -136,7 +134,7 @@ async fn give_back(client: &Client, lock: String, lease: i64, candidate: &Candid
         .session()
         .ask("unlock", CHANGE, Repeat::Always, |replica| {
             let request = request.clone();
-            async move { replica.etcd().txn("", request).await.map_err(definite) }
+            async move { replica.etcd.txn("", request).await.map_err(definite) }
         })
         .await;
     let outcome = match asked {

@@ -89,7 +89,7 @@ async fn follow(client: &Client, id: MemberId, watcher: &mut Watcher, time: Dura
     };
     ask(watcher.begin());
     let caught_up = {
-        let (cluster, replica) = (cluster.clone(), running.coordinator.clone());
+        let (cluster, replica) = (cluster.clone(), running.subsystems.clone());
         move || {
             let (cluster, replica) = (cluster.clone(), replica.clone());
             let caught_up = async move {
@@ -104,7 +104,7 @@ async fn follow(client: &Client, id: MemberId, watcher: &mut Watcher, time: Dura
         ..ResponseHeader::default()
     };
     let received = ReceiverStream::new(received);
-    let mut messages = running.coordinator.etcd().watch(
+    let mut messages = running.subsystems.etcd.watch(
         received,
         caught_up,
         header,

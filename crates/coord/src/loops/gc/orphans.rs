@@ -13,9 +13,10 @@ use quorate_meta::{CollectionId, SegmentId, State, Ts};
 use quorate_objects::path::FOLDERS;
 use quorate_planted::planted;
 use quorate_rpc::proto::quorate::admin::UnknownObjects;
+use quorate_runtime::millis;
 
 use super::object_name::ObjectName;
-use super::{Gc, GcTotals, SLICE, StoreOwnership, may_collect, ms, store_failed};
+use super::{Gc, GcTotals, SLICE, StoreOwnership, may_collect, store_failed};
 use crate::error::Result;
 
 /// Objects checked after one read barrier.
@@ -138,7 +139,7 @@ async fn each_page(
     purpose: &mut Purpose<'_>,
 ) -> Result<()> {
     let young_too = !matches!(purpose, Purpose::Delete(_));
-    let tolerance_ms = ms(gc.coordinator.settings().policy.gc.missing_tolerance);
+    let tolerance_ms = millis(gc.coordinator.settings().policy.gc.missing_tolerance);
     let mut list = gc.objects.list(folder);
     loop {
         let mut page = Vec::new();

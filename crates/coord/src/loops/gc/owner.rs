@@ -15,10 +15,10 @@ use quorate_objects::StoreOwner;
 use tokio::time::Instant;
 
 use super::{ALL, Gc, orphans, store_failed};
-use crate::alarm::Alarm;
 use crate::coordinator::Coordinator;
-use crate::error::{CoordError, Result};
+use crate::error::{ApiError, Result};
 use crate::leader::Scope;
+use crate::leader::{ELSEWHERE, StoreOwnership};
 
 /// Time between two attempts to find the owner while the store does not answer.
 const PAUSE: Duration = Duration::from_secs(10);
@@ -28,59 +28,6 @@ const LEVEL_PAUSE: Duration = Duration::from_secs(1);
 const RENEWAL: Duration = Duration::from_secs(300);
 /// A cluster that wrote its marker within this time is alive. Five renewals may fail.
 const FRESH: Duration = Duration::from_secs(1800);
-
-/// Which cluster owns the object store.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum StoreOwnership {
-    /// This cluster, with the number in its marker; 0: an earlier release wrote the marker.
-    Own(i64),
-    /// There is no marker, and there are objects that this cluster does not know.
-    Nobody,
-    /// The cluster with this id.
-    Other(String),
-    /// The cluster's files are in another store than the one this replica was given.
-    Elsewhere,
-    /// The store did not answer yet.
-    Unknown,
-}
-
-impl StoreOwnership {
-    /// The alarm about the owner; none if all is well, or if each replica finds the problem by itself.
-    pub(crate) fn alarm(&self) -> Option<(Alarm, String)> {
-        match self {
-            StoreOwnership::Own(_) | StoreOwnership::Elsewhere | StoreOwnership::Unknown => None,
-            StoreOwnership::Nobody => Some((Alarm::StoreUnclaimed, self.reason())),
-            StoreOwnership::Other(_) => Some((Alarm::StoreForeign, self.reason())),
-        }
-    }
-
-    /// Why garbage is kept because of the owner, and what to do; empty if none is.
-    pub(crate) fn reason(&self) -> String {
-        match self {
-            StoreOwnership::Own(_) | StoreOwnership::Unknown => String::new(),
-            StoreOwnership::Nobody => {
-                "orphans are kept, because the object store has no ownership marker and contains objects that this \
-                 cluster does not know; if nothing else uses this location, run: quorate gc adopt"
-                    .to_owned()
-            }
-            StoreOwnership::Other(id) => format!(
-                "the object store belongs to cluster {id}; give this cluster its own location, or if that cluster is \
-                 permanently gone, run: quorate gc adopt --from {id}"
-            ),
-            StoreOwnership::Elsewhere => ELSEWHERE.to_owned(),
-        }
-    }
-
-    /// Whether nothing at all may be deleted there.
-    pub(super) fn forbids(&self) -> bool {
-        matches!(self, StoreOwnership::Other(_) | StoreOwnership::Elsewhere)
-    }
-}
-
-/// The problem of a replica whose object store is not the one with the cluster's files.
-const ELSEWHERE: &str = "this replica's object store is not the cluster's: its marker is missing or different. \
-    Configure the same location (quorate.objectStore.url) on all replicas and data nodes, and make sure that each can \
-    reach it; if the files have moved to this location, run: quorate gc adopt";
 
 /// The owner of a store with this marker, for the cluster `own`. `known` is the number of its store; 0: not known.
 fn judge(marker: Option<&StoreOwner>, own: &str, known: i64) -> StoreOwnership {
@@ -195,7 +142,7 @@ pub(crate) async fn claim_by_order(
     from: Option<&str>,
     force: bool,
 ) -> Result<()> {
-    let refused = |why: String| Err(CoordError::Rejected(RejectReason::IllegalState, why));
+    let refused = |why: String| Err(ApiError::Rejected(RejectReason::IllegalState, why));
     let gc = Gc::of(coordinator, scope)?;
     gc.lead().await?;
     let (owner, marker) = read(&gc).await?;
@@ -254,7 +201,7 @@ async fn may_take_over(gc: &Gc<'_>, marker: &StoreOwner) -> Result<()> {
             left.as_secs().div_ceil(60)
         )
     };
-    Err(CoordError::Rejected(RejectReason::IllegalState, why))
+    Err(ApiError::Rejected(RejectReason::IllegalState, why))
 }
 
 /// Checks that the pause with which a restored cluster begins may end, as the cluster has its store for itself.
@@ -266,7 +213,7 @@ pub(crate) async fn may_end_restore(coordinator: &Coordinator, scope: &Scope) ->
         return Ok(());
     };
     match read_ownership(&gc).await? {
-        owner if owner.forbids() => Err(CoordError::Rejected(
+        owner if owner.forbids() => Err(ApiError::Rejected(
             RejectReason::IllegalState,
             format!(
                 "nothing has been deleted since the restore: {}",

@@ -26,11 +26,11 @@ impl<'a> GcPolicies<'a> {
     pub(crate) fn new(coordinator: &Coordinator, scope: &'a Scope) -> Self {
         let since_ms = coordinator
             .objects()
-            .and(coordinator.backup().files_since_ms());
+            .and((coordinator.retention)().files_since_ms);
         Self {
             scope,
             settings: coordinator.settings(),
-            backup_ms: since_ms.map_or(0, |ms| coordinator.node().clocks_ms().saturating_sub(ms)),
+            backup_ms: since_ms.map_or(0, |ms| coordinator.node.clocks_ms().saturating_sub(ms)),
             known: BTreeMap::new(),
         }
     }

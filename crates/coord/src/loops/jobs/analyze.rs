@@ -16,8 +16,9 @@ use quorate_rpc::proto::milvus::index::{AnalyzeRequest, AnalyzeResult, JobState,
 
 use super::{JobKind, JobLimits, JobRefusal, JobRow, JobStanding};
 use crate::coordinator::Coordinator;
-use crate::error::{CoordError, Result};
+use crate::error::{ApiError, Result};
 use crate::leader::Scope;
+use crate::metrics;
 use crate::outbound::NodeError;
 use crate::settings::LeaderPolicy;
 use crate::wire::{schema_of, type_param};
@@ -59,7 +60,7 @@ pub(in crate::loops) async fn run(coordinator: Arc<Coordinator>, scope: Arc<Scop
 
 #[async_trait]
 impl JobKind for AnalysisJobs {
-    const NAME: &'static str = "analysis";
+    const NAME: &'static str = metrics::ANALYSIS_JOB;
     type Row = Analysis;
     type Task = AnalyzeRequest;
     type Note = ();
@@ -96,7 +97,7 @@ impl JobKind for AnalysisJobs {
         let version = row.version.saturating_add(1);
         let request = request(&self.coordinator, row.plan_id, version);
         let request = request.map_err(|error| match error {
-            CoordError::Rejected(_, reason) => JobRefusal::Never(reason),
+            ApiError::Rejected(_, reason) => JobRefusal::Never(reason),
             error => JobRefusal::Again(error.to_string()),
         })?;
         let assign = Command::AssignAnalysis(pb::AssignAnalysis {
@@ -113,7 +114,7 @@ impl JobKind for AnalysisJobs {
         address: &str,
         task: AnalyzeRequest,
     ) -> std::result::Result<(), NodeError> {
-        let nodes = self.coordinator.data_nodes();
+        let nodes = &self.coordinator.data_nodes;
         nodes.analyze(address, task, self.rpc_timeout()).await
     }
 
@@ -123,7 +124,7 @@ impl JobKind for AnalysisJobs {
         rows: &[Arc<Analysis>],
     ) -> Vec<std::result::Result<JobStanding<AnalyzeResult>, NodeError>> {
         let ids = rows.iter().map(|row| row.plan_id).collect();
-        let nodes = self.coordinator.data_nodes();
+        let nodes = &self.coordinator.data_nodes;
         let answer = nodes.query_analyses(address, ids, self.rpc_timeout()).await;
         let standing = |row: &Arc<Analysis>| match &answer {
             Ok(told) => Ok(standing(row, told)),
@@ -137,7 +138,7 @@ impl JobKind for AnalysisJobs {
         address: &str,
         ids: Vec<i64>,
     ) -> std::result::Result<(), NodeError> {
-        let nodes = self.coordinator.data_nodes();
+        let nodes = &self.coordinator.data_nodes;
         nodes.drop_analyses(address, ids, self.rpc_timeout()).await
     }
 
@@ -205,7 +206,7 @@ fn standing(row: &Analysis, told: &[AnalyzeResult]) -> JobStanding<AnalyzeResult
 /// The clustering or an input is gone, the disk fails, or the collection does not have the field.
 fn request(coordinator: &Coordinator, plan_id: i64, version: u32) -> Result<AnalyzeRequest> {
     let state = coordinator.state();
-    let gone = || CoordError::Internal(format!("clustering {plan_id} not found"));
+    let gone = || ApiError::Internal(format!("clustering {plan_id} not found"));
     let plan = state.compaction(plan_id).map(|row| &row.plan);
     let plan = plan.ok_or_else(gone)?;
     let collection = state.live_collection(CollectionId(plan.collection_id));
@@ -214,7 +215,7 @@ fn request(coordinator: &Coordinator, plan_id: i64, version: u32) -> Result<Anal
     let field = schema.fields.into_iter().find(|field| field.field_id == id);
     let field = field.ok_or_else(|| {
         let collection = plan.collection_id;
-        CoordError::Internal(format!("collection {collection} has no field {id}"))
+        ApiError::Internal(format!("collection {collection} has no field {id}"))
     })?;
     let mut request = AnalyzeRequest {
         task_id: plan_id,

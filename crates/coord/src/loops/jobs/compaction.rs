@@ -26,7 +26,7 @@ use tokio::time::Instant;
 
 use super::{FORGET_SLICE, JobKind, JobLimits, JobRefusal, JobRow, JobStanding};
 use crate::coordinator::Coordinator;
-use crate::error::CoordError;
+use crate::error::ApiError;
 use crate::leader::Scope;
 use crate::metrics;
 use crate::outbound::{NodeError, base_for, registered_endpoint};
@@ -65,7 +65,7 @@ pub(in crate::loops) async fn run(coordinator: Arc<Coordinator>, scope: Arc<Scop
 
 #[async_trait]
 impl JobKind for CompactionJobs {
-    const NAME: &'static str = "compaction";
+    const NAME: &'static str = metrics::COMPACTION_JOB;
     type Row = Compaction;
     type Task = CompactionPlan;
     type Note = plan::Read;
@@ -134,7 +134,7 @@ impl JobKind for CompactionJobs {
     }
 
     async fn send(&self, address: &str, task: CompactionPlan) -> Result<(), NodeError> {
-        let nodes = self.coordinator.data_nodes();
+        let nodes = &self.coordinator.data_nodes;
         nodes.compact(address, task, self.rpc_timeout()).await
     }
 
@@ -143,7 +143,7 @@ impl JobKind for CompactionJobs {
         address: &str,
         rows: &[Arc<Compaction>],
     ) -> Vec<Result<JobStanding<CompactionPlanResult>, NodeError>> {
-        let (nodes, timeout) = (self.coordinator.data_nodes(), self.rpc_timeout());
+        let (nodes, timeout) = (&self.coordinator.data_nodes, self.rpc_timeout());
         let requests = rows.iter().map(|row| CompactionStateRequest {
             base: row.holder().and_then(|holder| base_for(holder.node)),
             plan_id: row.id(),
@@ -156,7 +156,7 @@ impl JobKind for CompactionJobs {
     }
 
     async fn drop_on_node(&self, address: &str, ids: Vec<i64>) -> Result<(), NodeError> {
-        let (nodes, timeout) = (self.coordinator.data_nodes(), self.rpc_timeout());
+        let (nodes, timeout) = (&self.coordinator.data_nodes, self.rpc_timeout());
         let calls = ids
             .into_iter()
             .map(|id| nodes.drop_compaction(address, id, timeout));
@@ -172,7 +172,7 @@ impl JobKind for CompactionJobs {
         finish::command(&self.coordinator, row, made, note).map(Command::FinishCompaction)
     }
 
-    async fn prepare(&self, row: &Compaction, finish: &Command) -> Result<(), CoordError> {
+    async fn prepare(&self, row: &Compaction, finish: &Command) -> Result<(), ApiError> {
         match finish {
             Command::FinishCompaction(finish) => {
                 self.coordinator.copy_to_outputs(&row.plan, finish).await
@@ -204,7 +204,7 @@ impl JobKind for CompactionJobs {
             let nodes = state.nodes().filter(compacting);
             nodes.map(|node| registered_endpoint(node)).collect()
         };
-        let (nodes, timeout) = (self.coordinator.data_nodes(), self.rpc_timeout());
+        let (nodes, timeout) = (&self.coordinator.data_nodes, self.rpc_timeout());
         let ending = endpoints
             .iter()
             .map(|at| nodes.end_compactions(at, timeout));

@@ -22,6 +22,7 @@ use tokio::time::Instant;
 use super::{JobKind, JobLimits, JobRefusal, JobRow, JobStanding};
 use crate::coordinator::Coordinator;
 use crate::leader::Scope;
+use crate::metrics;
 use crate::outbound::NodeError;
 use crate::settings::LeaderPolicy;
 
@@ -62,7 +63,7 @@ pub(in crate::loops) async fn run(coordinator: Arc<Coordinator>, scope: Arc<Scop
 
 #[async_trait]
 impl JobKind for IndexBuilds {
-    const NAME: &'static str = "index build";
+    const NAME: &'static str = metrics::INDEX_JOB;
     type Row = IndexBuild;
     type Task = CreateJobRequest;
     type Note = ();
@@ -123,7 +124,7 @@ impl JobKind for IndexBuilds {
     }
 
     async fn send(&self, address: &str, task: CreateJobRequest) -> Result<(), NodeError> {
-        let nodes = self.coordinator.data_nodes();
+        let nodes = &self.coordinator.data_nodes;
         nodes
             .create_index_job(address, task, self.rpc_timeout())
             .await
@@ -135,7 +136,7 @@ impl JobKind for IndexBuilds {
         rows: &[Arc<IndexBuild>],
     ) -> Vec<Result<JobStanding<IndexTaskInfo>, NodeError>> {
         let ids = rows.iter().map(|row| row.id).collect();
-        let nodes = self.coordinator.data_nodes();
+        let nodes = &self.coordinator.data_nodes;
         let answer = nodes
             .query_index_jobs(address, ids, self.rpc_timeout())
             .await;
@@ -149,7 +150,7 @@ impl JobKind for IndexBuilds {
     }
 
     async fn drop_on_node(&self, address: &str, ids: Vec<i64>) -> Result<(), NodeError> {
-        let nodes = self.coordinator.data_nodes();
+        let nodes = &self.coordinator.data_nodes;
         nodes
             .drop_index_jobs(address, ids, self.rpc_timeout())
             .await

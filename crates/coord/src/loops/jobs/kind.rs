@@ -8,7 +8,7 @@ use quorate_meta::command::Command;
 use quorate_meta::model::{DataNode, Holder};
 use quorate_meta::{DataNodeId, State, Ts};
 
-use crate::error::CoordError;
+use crate::error::ApiError;
 use crate::leader::NodeOrder;
 use crate::outbound::NodeError;
 
@@ -60,8 +60,8 @@ pub(crate) enum JobRefusal {
     Never(String),
 }
 
-impl From<CoordError> for JobRefusal {
-    fn from(error: CoordError) -> Self {
+impl From<ApiError> for JobRefusal {
+    fn from(error: ApiError) -> Self {
         Self::Later(error.to_string())
     }
 }
@@ -167,7 +167,7 @@ pub(crate) trait JobKind: Send + Sync {
     ///
     /// # Errors
     /// It has to wait for the next round.
-    async fn prepare(&self, _row: &Self::Row, _finish: &Command) -> Result<(), CoordError> {
+    async fn prepare(&self, _row: &Self::Row, _finish: &Command) -> Result<(), ApiError> {
         Ok(())
     }
 

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use quorate_meta::plan::schedule::{NodeSlots, NotDispatched};
 use quorate_meta::{DataNodeId, State};
+use quorate_runtime::millis;
 
 use super::{JobKind, JobLimits, LocalLeader, dispatch};
 use crate::coordinator::Coordinator;
@@ -36,6 +37,6 @@ pub(crate) fn next_node<K: JobKind>(
     Err(NotDispatched::Runs {
         node: holder.node,
         ms: scope.clock.stamp().ms_since(holder.since),
-        ms_max: u64::try_from(time_max.as_millis()).unwrap_or(u64::MAX),
+        ms_max: millis(time_max),
     })
 }

@@ -9,7 +9,7 @@ use quorate_meta::model::node_label;
 use quorate_meta::{DataNodeId, RejectReason};
 
 use super::{JobKind, JobLeader, JobRefusal, JobStanding, Jobs, PARALLEL, TIMED_OUT, yielding};
-use crate::error::CoordError;
+use crate::error::ApiError;
 use crate::metrics;
 use crate::outbound::{NodeError, registered_endpoint};
 
@@ -166,12 +166,12 @@ impl<L: JobLeader, K: JobKind> Jobs<L, K> {
                     return;
                 }
                 // The inputs have changed meanwhile: read them again.
-                Err(CoordError::Rejected(RejectReason::FilesChanged, _)) => {}
-                Err(CoordError::Rejected(reason, detail)) if reason != RejectReason::Fenced => {
+                Err(ApiError::Rejected(RejectReason::FilesChanged, _)) => {}
+                Err(ApiError::Rejected(reason, detail)) if reason != RejectReason::Fenced => {
                     return self.fail(row, &detail).await;
                 }
                 // It names too many files for a log entry, however often it is proposed.
-                Err(CoordError::Invalid(detail)) => return self.fail(row, &detail).await,
+                Err(ApiError::Invalid(detail)) => return self.fail(row, &detail).await,
                 Err(error) => {
                     tracing::info!(id, %error, "cannot complete {} yet; will retry", K::NAME);
                     return;

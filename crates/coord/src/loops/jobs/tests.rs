@@ -15,7 +15,7 @@ use quorate_meta::{LogPos, State, Ts};
 
 use super::compaction::CompactionJobs;
 use super::*;
-use crate::error::{CoordError, Result};
+use crate::error::{ApiError, Result};
 use crate::leader::OrderFailures;
 use crate::outbound::NodeError;
 use crate::settings::WorkConfig;
@@ -161,7 +161,7 @@ impl JobLeader for Arc<World> {
         let mut state = self.state.write();
         let (outcome, delta) = state.decide(pos, &unfenced(now, command));
         state.merge(&delta);
-        let rejected = |(reason, detail)| CoordError::Rejected(reason, detail);
+        let rejected = |(reason, detail)| ApiError::Rejected(reason, detail);
         outcome.into_reply().map(drop).map_err(rejected)
     }
 }

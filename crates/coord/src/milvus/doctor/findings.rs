@@ -105,18 +105,36 @@ impl Check {
                  the files if metadata may have been lost",
             ),
         };
+        let severity = match self <= Self::UnreadableKey {
+            true => Severity::Critical,
+            false => Severity::Warning,
+        };
         Finding {
             check: check.to_owned(),
-            severity: if self <= Self::UnreadableKey {
-                "critical"
-            } else {
-                "warning"
-            }
-            .to_owned(),
+            severity: severity.name().to_owned(),
             problem: problem.to_owned(),
             advice: advice.to_owned(),
             count,
             examples,
+        }
+    }
+}
+
+/// How urgent a finding is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Severity {
+    /// Data is lost or at risk, or the service is down.
+    Critical,
+    /// It needs attention, but not immediately.
+    Warning,
+}
+
+impl Severity {
+    /// The name in a [`Finding`].
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Critical => "critical",
+            Self::Warning => "warning",
         }
     }
 }

@@ -13,7 +13,7 @@ use quorate_rpc::proto::quorate::admin::MilvusMoveStep;
 
 use super::catalog::Catalog;
 use super::{Mover, refused};
-use crate::error::{CoordError, Result};
+use crate::error::{ApiError, Result};
 use crate::milvus::release::{OtherRelease, check_segment};
 use crate::milvus::stored::told;
 use crate::milvus::{
@@ -80,7 +80,7 @@ impl Mover<'_> {
             // Another Milvus may find this cluster, of which nothing is here.
             unregister(self.coordinator, self.scope).await?;
         }
-        self.progress.revision = self.coordinator.etcd().head()?.revision;
+        self.progress.revision = self.coordinator.etcd.head()?.revision;
         self.go_to(MilvusMoveStep::Check);
         Ok(())
     }
@@ -177,7 +177,7 @@ impl Mover<'_> {
         let mut looked_at = futures::stream::iter(looks).buffer_unordered(LOOKS);
         let mut missing = Vec::new();
         while let Some((found, path)) = looked_at.next().await {
-            let found = found.map_err(|error| CoordError::Internal(error.to_string()))?;
+            let found = found.map_err(|error| ApiError::Internal(error.to_string()))?;
             if found.is_none() {
                 missing.push(path);
             }

@@ -15,7 +15,7 @@ use quorate_meta::state::key::prefix_end;
 
 use super::Mover;
 use super::merge::merge;
-use crate::error::{CoordError, Result};
+use crate::error::{ApiError, Result};
 use crate::milvus::to_keys::KeyOf;
 use crate::milvus::{delete_below, keys_below, keys_between, put, segment_keys, table};
 
@@ -135,7 +135,7 @@ impl Mover<'_> {
             let name = name_of(kv);
             let original = Original::decode(&kv.value[..]);
             let original = original.map_err(|error| {
-                CoordError::Internal(format!("key {prefix}{name} is corrupt; delete it: {error}"))
+                ApiError::Internal(format!("key {prefix}{name} is corrupt; delete it: {error}"))
             })?;
             let is_gone = {
                 let state = self.coordinator.state();

@@ -87,7 +87,7 @@ impl Mover<'_> {
         let watches = names_below(self.coordinator, self.keys.watches(), (0, 0)).await?;
         let watched = watches.iter().filter_map(|kv| self.keys.watched(&kv.key));
         let watched: BTreeSet<String> = watched.map(|(_, channel)| channel.to_owned()).collect();
-        let began = i64::try_from(self.coordinator.node().clocks_ms() / 1000).unwrap_or(i64::MAX);
+        let began = i64::try_from(self.coordinator.node.clocks_ms() / 1000).unwrap_or(i64::MAX);
         let mut written = Vec::new();
         {
             let state = self.coordinator.state();

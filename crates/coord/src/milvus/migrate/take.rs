@@ -14,7 +14,7 @@ use quorate_rpc::proto::quorate::admin::MilvusMoveStep;
 
 use super::check::Verdict;
 use super::{Mover, refused, turn};
-use crate::error::{CoordError, Result};
+use crate::error::{ApiError, Result};
 use crate::milvus::root_coord::Records;
 use crate::milvus::stored::StoredCollection;
 use crate::milvus::{
@@ -189,7 +189,7 @@ impl Mover<'_> {
             }
         }
         let Some((_, leader)) = self.coordinator.consensus().leader() else {
-            return Err(CoordError::NotReady("there is no leader".into()));
+            return Err(ApiError::NotReady("there is no leader".into()));
         };
         let sessions = keys_below(self.coordinator, self.keys.session("")).await?;
         let address = self

@@ -6,6 +6,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use quorate_meta::Ts;
 use quorate_meta::validation::AHEAD_MS_MAX;
+use quorate_runtime::millis;
 use tokio::time::Instant;
 
 /// Time between two questions.
@@ -54,14 +55,14 @@ impl RootClock {
     pub fn now(&self) -> Option<Ts> {
         let (told, at) = self.0.lock().last?;
         let since = at.elapsed();
-        (since < ANSWER_COUNTS).then(|| told.plus_ms(ms(since)))
+        (since < ANSWER_COUNTS).then(|| told.plus_ms(millis(since)))
     }
 
     /// Every grant of earlier leaders ends at or before this, if grants last for `expiration`. None before the first
     /// answer.
     pub fn floor(&self, expiration: Duration) -> Option<Ts> {
         let first = self.0.lock().first?;
-        Some(first.plus_ms(ms(expiration + ANSWER_COUNTS)))
+        Some(first.plus_ms(millis(expiration + ANSWER_COUNTS)))
     }
 
     /// What an operator has to look at; `own` is the time by the cluster's clock.
@@ -85,10 +86,6 @@ impl RootClock {
             )
         })
     }
-}
-
-fn ms(duration: Duration) -> u64 {
-    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
 #[cfg(test)]
@@ -124,7 +121,7 @@ mod tests {
         // RootCoord's clock stands still.
         advance(ANSWER_COUNTS - Duration::from_millis(1)).await;
         own.hear(TOLD);
-        let granted = earlier.now().map(|now| now.plus_ms(ms(EXPIRATION)));
+        let granted = earlier.now().map(|now| now.plus_ms(millis(EXPIRATION)));
         let floor = own.floor(EXPIRATION);
         assert!(
             granted.is_some() && granted <= floor,

@@ -11,7 +11,7 @@ use tokio::time::Instant;
 
 use super::records::{Record, Records};
 use crate::coordinator::Coordinator;
-use crate::error::{CoordError, Result};
+use crate::error::{ApiError, Result};
 use crate::leader::{NodeOrder, Scope};
 use crate::milvus::MilvusKeys;
 
@@ -41,7 +41,7 @@ pub(crate) async fn run(coordinator: Arc<Coordinator>, scope: Arc<Scope>) {
                     coordinator.sync_collections(&scope, records).await?;
                     drop_unreachable(&coordinator, &scope, records).await?;
                 }
-                Ok::<_, CoordError>(())
+                Ok::<_, ApiError>(())
             };
             if let Err(error) = round.await {
                 tracing::info!(%error, "failed to sync collections from Milvus; will retry");

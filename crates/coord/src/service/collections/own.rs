@@ -6,7 +6,7 @@ use quorate_meta::plan::property::{Property, altered};
 use quorate_meta::text::truncate;
 use quorate_rpc::proto::milvus::common::KeyValuePair;
 
-use crate::error::{CoordError, Result};
+use crate::error::{ApiError, Result};
 
 /// Reads settings from a request.
 ///
@@ -18,7 +18,7 @@ pub(super) fn read(pairs: &[KeyValuePair]) -> Result<Vec<pb::Property>> {
             key: pair.key.clone(),
             value,
         }),
-        Err(_) => Err(CoordError::Invalid(format!(
+        Err(_) => Err(ApiError::Invalid(format!(
             "{}: {:?} is not a whole number",
             truncate(&pair.key),
             truncate(&pair.value)
@@ -38,11 +38,11 @@ pub(crate) fn check(
     unset: &[String],
 ) -> Result<()> {
     let row = pb::CollectionRow {
-        own: altered(before, set, unset).map_err(CoordError::Invalid)?,
+        own: altered(before, set, unset).map_err(ApiError::Invalid)?,
         ..Default::default()
     };
     match cluster.of_row(&row).contradiction() {
-        Some(problem) => Err(CoordError::Invalid(problem.to_owned())),
+        Some(problem) => Err(ApiError::Invalid(problem.to_owned())),
         None => Ok(()),
     }
 }

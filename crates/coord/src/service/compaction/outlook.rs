@@ -1,5 +1,6 @@
 //! A preview of compaction planning: what the planner would start, and what it defers.
 
+use quorate_leadership::Consistency::Linearizable;
 use quorate_meta::model::compaction::kind_name;
 use quorate_meta::pb::CompactionKind;
 use quorate_meta::plan::compact::{
@@ -14,8 +15,8 @@ use crate::coordinator::Coordinator;
 use crate::error::Result;
 use crate::leader::{ScanKind, Scope};
 use crate::loops::jobs::compaction::Brakes;
-use crate::service::answer::ResponseBudget;
 use crate::service::reasons::{Due, reason};
+use quorate_leadership::ResponseBudget;
 
 impl Coordinator {
     /// Possible compactions, and why they wait, from the planner itself.
@@ -27,7 +28,7 @@ impl Coordinator {
         request: PlanCompactionsRequest,
     ) -> Result<PlanCompactionsResponse> {
         let scope = self.scope()?;
-        self.barrier().await?;
+        self.node.barrier(Linearizable).await?;
         let policy = &self.settings().policy;
         let (groups, brakes) = {
             let state = self.state();

@@ -1,5 +1,6 @@
 //! RPCs that Milvus retains for its tools: binlog paths by field, and the older format of recovery info.
 
+use quorate_leadership::Consistency;
 use quorate_meta::plan::recovery;
 use quorate_meta::{CollectionId, PartitionId, RejectReason, SegmentId};
 use quorate_rpc::proto::milvus::data::{
@@ -11,9 +12,9 @@ use quorate_rpc::status;
 
 use super::{READ_SLICE, to_channel};
 use crate::coordinator::Coordinator;
-use crate::error::{CoordError, Result};
-use crate::service::answer::ResponseBudget;
+use crate::error::{ApiError, Result};
 use crate::service::collections;
+use quorate_leadership::ResponseBudget;
 
 impl Coordinator {
     /// Paths of a segment's insert logs, by field.
@@ -23,8 +24,9 @@ impl Coordinator {
     pub async fn get_insert_binlog_paths(
         &self,
         request: GetInsertBinlogPathsRequest,
+        consistency: Consistency,
     ) -> Result<GetInsertBinlogPathsResponse> {
-        self.barrier().await?;
+        self.node.barrier(consistency).await?;
         let info = self.segment_info(SegmentId(request.segment_id), false)?;
         let mut response = GetInsertBinlogPathsResponse {
             status: Some(status::ok()),
@@ -48,8 +50,9 @@ impl Coordinator {
     pub async fn get_recovery_info(
         &self,
         request: GetRecoveryInfoRequest,
+        consistency: Consistency,
     ) -> Result<GetRecoveryInfoResponse> {
-        self.barrier().await?;
+        self.node.barrier(consistency).await?;
         let collection = CollectionId(request.collection_id);
         let partition = Some(PartitionId(request.partition_id)).filter(|id| id.0 >= 0);
         let segments = self.segments_of(collection);
@@ -89,11 +92,11 @@ impl Coordinator {
 }
 
 /// A segment that was there a moment ago is not missing: the caller asks again.
-fn forgotten(error: CoordError) -> CoordError {
+fn forgotten(error: ApiError) -> ApiError {
     match error {
-        CoordError::Rejected(RejectReason::SegmentNotFound, reason) => CoordError::NotReady(
-            format!("{reason}: it was removed while the response was being built"),
-        ),
+        ApiError::Rejected(RejectReason::SegmentNotFound, reason) => ApiError::NotReady(format!(
+            "{reason}: it was removed while the response was being built"
+        )),
         other => other,
     }
 }

@@ -8,7 +8,7 @@ use quorate_rpc::proto::quorate::admin::{GetReasonsResponse, Reason};
 
 use super::{Due, hindered, reason};
 use crate::coordinator::Coordinator;
-use crate::error::{CoordError, Result};
+use crate::error::{Result, no_index};
 use crate::leader::Scope;
 use crate::loops::jobs::compaction::{self, CompactionJobs};
 use crate::loops::jobs::index::{self, IndexBuilds};
@@ -99,7 +99,7 @@ impl Coordinator {
             let state = self.state();
             let row = state.index(index_id).filter(|row| row.dropped_at == 0);
             let index = row.and_then(|row| row.index.as_ref());
-            let index = index.ok_or_else(|| CoordError::IndexNotFound(index_id.to_string()))?;
+            let index = index.ok_or_else(|| no_index(&index_id.to_string()))?;
             (
                 CollectionId(index.collection_id),
                 self.build_slots(scope, &state),

@@ -2,30 +2,8 @@
 
 use std::time::{Duration, SystemTime};
 
+use quorate_runtime::memory;
 use serde_json::{Value, json};
-
-/// A size in a file such as `/proc/meminfo`, in bytes.
-fn bytes_in(file: &str, field: &str) -> Option<u64> {
-    let text = std::fs::read_to_string(file).ok()?;
-    let line = text.lines().find_map(|line| line.strip_prefix(field))?;
-    let kib: u64 = line.trim().strip_suffix(" kB")?.parse().ok()?;
-    Some(kib << 10)
-}
-
-/// The memory that this process has in RAM.
-pub fn resident_bytes() -> Option<u64> {
-    bytes_in("/proc/self/status", "VmRSS:")
-}
-
-/// The memory of the machine, or the container's limit.
-fn memory_bytes() -> Option<u64> {
-    let limit = std::fs::read_to_string("/sys/fs/cgroup/memory.max").ok();
-    let limit = limit.and_then(|text| text.trim().parse().ok());
-    limit
-        .into_iter()
-        .chain(bytes_in("/proc/meminfo", "MemTotal:"))
-        .min()
-}
 
 /// Adds hardware and times to the leader's component. `began_ms` is when it became the DataCoord.
 pub(super) fn describe(own: &mut Value, began_ms: u64) {
@@ -34,8 +12,8 @@ pub(super) fn describe(own: &mut Value, began_ms: u64) {
         .map(|it| it.get() as u64);
     for (name, value) in [
         ("cpu_core_count", cores),
-        ("memory", memory_bytes()),
-        ("memory_usage", resident_bytes()),
+        ("memory", memory::total_bytes()),
+        ("memory_usage", memory::resident_bytes()),
     ] {
         if let Some(value) = value {
             own["hardware_infos"][name] = json!(value);

@@ -9,6 +9,7 @@ use quorate_rpc::proto::milvus::common::StateCode;
 use serde_json::{Value, json};
 
 use crate::coordinator::Coordinator;
+use crate::leader::NodeInfos;
 use crate::leader::Scope;
 use crate::milvus::server_id;
 use crate::outbound::{NodeError, registered_endpoint};
@@ -18,13 +19,6 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 
 const DATA_NODE: &str = "datanode";
 const INDEX_NODE: &str = "indexnode";
-
-/// The nodes in the topology. A data node of Quorate is in both lists, because it does the work of both.
-#[derive(Debug, Default)]
-pub(crate) struct NodeInfos {
-    pub(super) data_nodes: Vec<Value>,
-    pub(super) index_nodes: Vec<Value>,
-}
 
 impl Coordinator {
     /// What the topology tells of all nodes. Calls that wait at the same time share it.
@@ -36,7 +30,7 @@ impl Coordinator {
         let of_milvus = self.milvus_nodes();
         let asked = of_milvus.iter().map(|(node, endpoint)| {
             let role = node.role;
-            self.data_nodes().system_info(endpoint, role, TIMEOUT)
+            self.data_nodes.system_info(endpoint, role, TIMEOUT)
         });
         let answers = join_all(asked).await;
         let mut infos = NodeInfos::default();
@@ -64,7 +58,7 @@ impl Coordinator {
         of_milvus.retain(|(node, _)| node.takes_channels());
         let asked = of_milvus
             .iter()
-            .map(|(_, endpoint)| self.data_nodes().component_state(endpoint, TIMEOUT));
+            .map(|(_, endpoint)| self.data_nodes.component_state(endpoint, TIMEOUT));
         let answers = join_all(asked).await;
         let told = of_milvus.iter().zip(answers);
         let told = told.filter_map(|((node, _), answer)| Some((node.id, problem_in(answer)?)));

@@ -1,7 +1,7 @@
 //! The places from which the doctor reads Milvus's keys.
 
 use async_trait::async_trait;
-use quorate_coord::CoordError;
+use quorate_coord::ApiError;
 use quorate_coord::milvus::doctor::{EtcdResult, KeySource};
 use quorate_etcd::api::{RangeRequest, RangeResponse, ResponseHeader};
 use quorate_etcd::{EtcdRefusal, KeyRange};
@@ -18,9 +18,9 @@ impl KeySource for EtcdStore {
             match status.code() {
                 _ if is_compacted(&status) => EtcdRefusal::Compacted.into(),
                 Code::Unavailable | Code::DeadlineExceeded | Code::Cancelled | Code::Unknown => {
-                    CoordError::NotReady(problem).into()
+                    ApiError::NotReady(problem).into()
                 }
-                _ => CoordError::Invalid(problem).into(),
+                _ => ApiError::Invalid(problem).into(),
             }
         })
     }
@@ -34,7 +34,7 @@ impl KeySource for IndexedFile {
             .ok()
             .filter(|limit| *limit > 0);
         let read = IndexedFile::range(self, &request.key, &keys, most.unwrap_or(usize::MAX));
-        let (kvs, more) = read.map_err(|error| CoordError::Invalid(error.to_string()))?;
+        let (kvs, more) = read.map_err(|error| ApiError::Invalid(error.to_string()))?;
         Ok(RangeResponse {
             header: Some(ResponseHeader {
                 revision: self.revision,

@@ -5,6 +5,7 @@ use std::ffi::OsString;
 use std::time::{Duration, UNIX_EPOCH};
 
 use quorate_backup::{Catalog, ClusterBackup, ListedSnapshot, Position, Target};
+use quorate_runtime::millis;
 use serde::Serialize;
 
 use super::{access, at_ms};
@@ -60,8 +61,7 @@ impl<'a> Listed<'a> {
         cluster: &'a ClusterBackup,
         tolerance: Option<Duration>,
     ) -> Self {
-        let ms = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
-        let now_ms = ms(UNIX_EPOCH.elapsed().unwrap_or_default());
+        let now_ms = millis(UNIX_EPOCH.elapsed().unwrap_or_default());
         let mut promised = None;
         if tolerance.is_none() {
             match catalog.files_since_ms(target, cluster, now_ms).await {
@@ -71,7 +71,7 @@ impl<'a> Listed<'a> {
                 ),
             }
         }
-        let by_age = now_ms.saturating_sub(ms(tolerance.unwrap_or(DROP_TOLERANCE)));
+        let by_age = now_ms.saturating_sub(millis(tolerance.unwrap_or(DROP_TOLERANCE)));
         Self {
             cluster,
             successors: catalog.successors(cluster).collect(),

@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use quorate_backup::{BackupRestoreError, Catalog, RestorePoint, Target, Verification, verify};
+use quorate_runtime::millis;
 use quorate_runtime::stderr::tell;
 use serde::Serialize;
 
@@ -144,7 +145,7 @@ pub(super) async fn run(
         rows: hash.rows,
         row_bytes: hash.bytes,
         state_hash: hex(&hash.hash),
-        took_ms: u64::try_from(took.as_millis()).unwrap_or(u64::MAX),
+        took_ms: millis(took),
         corrupt_snapshots: replayed.skipped,
     };
     let compared = match (

@@ -10,6 +10,7 @@ use http_body_util::StreamBody;
 use prost::Message;
 use quorate_etcd::pb::{etcdserverpb as api, mvccpb};
 use serde_json::Value;
+use tower::Layer;
 use tower::ServiceExt;
 
 use super::*;

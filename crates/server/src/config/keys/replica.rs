@@ -189,42 +189,42 @@ pub(super) static KEYS: &[Key] = &[
         "quorate.clock.window",
         AfterRestart,
         Time(MS),
-        policy.clock_window,
+        leadership.clock_window,
         "how far ahead timestamps are reserved in the Raft log"
     ),
     key!(
         "quorate.clock.confirmTime",
         Immediately,
         Time(S),
-        policy.clock_confirm,
+        leadership.clock_confirm,
         "how long a jump of the replicas' clocks must persist before it counts toward age-based decisions"
     ),
     key!(
         "quorate.ids.window",
         AfterRestart,
         count(1..=1_000_000_000),
-        policy.id_window,
+        leadership.id_window,
         "number of IDs reserved in the Raft log at a time"
     ),
     key!(
         "quorate.limits.proposals",
         AfterRestart,
         count(1..=1_000_000),
-        policy.proposals_max,
+        leadership.proposals_max,
         "maximum commands waiting to be proposed"
     ),
     key!(
         "quorate.limits.proposeTimeout",
         AfterRestart,
         Time(S),
-        policy.propose_timeout,
+        leadership.propose_timeout,
         "how long a request waits for its command to be applied"
     ),
     key!(
         "quorate.tokens.ttl",
         Immediately,
         Time(S),
-        policy.token_ttl,
+        request_token_ttl,
         "how long request tokens are kept"
     ),
 ];

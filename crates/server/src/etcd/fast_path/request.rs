@@ -12,7 +12,7 @@ use tonic::{Request, Status};
 
 use crate::access::Credentials;
 use crate::etcd::kv::deletes_ranges;
-use crate::grpc::{Answer, Services};
+use crate::etcd::{EtcdServices, GrpcResult};
 
 /// Longest request in bytes.
 const REQUEST_BYTES_MAX: usize = 16 << 10;
@@ -23,7 +23,7 @@ const KEYS: &str = "/etcdserverpb.KV/";
 
 /// Such a call.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) enum SmallCall {
+pub(crate) enum KvRequest {
     /// Reads a key, after everything that was acknowledged before.
     Range(api::RangeRequest),
     Put(api::PutRequest),
@@ -33,7 +33,7 @@ pub(crate) enum SmallCall {
     Txn(api::TxnRequest),
 }
 
-impl SmallCall {
+impl KvRequest {
     /// The call of the method at this path with this message, framed as in a gRPC call; none if it is no small one, or
     /// cannot be read.
     pub(crate) fn read(path: &str, framed: &Bytes) -> Option<Self> {
@@ -72,47 +72,46 @@ impl SmallCall {
     }
 }
 
-impl Services {
+impl EtcdServices {
     /// Whether the response to a write would be too large for it to count as small. Only the leader asks.
-    pub(crate) fn has_large_response(&self, call: &SmallCall) -> bool {
-        let Ok(coordinator) = self.host.coordinator() else {
+    pub(crate) fn has_large_response(&self, call: &KvRequest) -> bool {
+        let Ok(replica) = self.host.member() else {
             return false;
         };
         let bytes = match call {
-            SmallCall::Range(_) => return false,
-            SmallCall::Put(request) => coordinator.etcd().response_bytes(request),
-            SmallCall::DeleteRange(request) => coordinator.etcd().response_bytes(request),
-            SmallCall::Txn(request) => coordinator.etcd().response_bytes(request),
+            KvRequest::Range(_) => return false,
+            KvRequest::Put(request) => replica.etcd().response_bytes(request),
+            KvRequest::DeleteRange(request) => replica.etcd().response_bytes(request),
+            KvRequest::Txn(request) => replica.etcd().response_bytes(request),
         };
         !bytes.is_ok_and(|bytes| bytes <= RESPONSE_BYTES_MAX)
     }
 
     /// Counts a write that is about to be executed here.
-    pub(crate) fn count_small_write(&self, call: &SmallCall, sender: &impl Credentials) {
-        let Ok(coordinator) = self.host.coordinator() else {
+    pub(crate) fn count_fast_write(&self, call: &KvRequest, sender: &impl Credentials) {
+        let Ok(replica) = self.host.member() else {
             return;
         };
-        coordinator.etcd().activity().count_write(|| {
+        replica.etcd().activity().count_write(|| {
             let (key, bytes) = match call {
-                SmallCall::Range(_) => return None,
-                SmallCall::Put(put) => (&put.key[..], put.encoded_len()),
-                SmallCall::DeleteRange(delete) => (&delete.key[..], delete.encoded_len()),
-                SmallCall::Txn(txn) => (first_written(txn)?, txn.encoded_len()),
+                KvRequest::Range(_) => return None,
+                KvRequest::Put(put) => (&put.key[..], put.encoded_len()),
+                KvRequest::DeleteRange(delete) => (&delete.key[..], delete.encoded_len()),
+                KvRequest::Txn(txn) => (first_written(txn)?, txn.encoded_len()),
             };
-            let client = sender
-                .with_credentials(|extensions, headers| self.host.caller_name(extensions, headers));
+            let client = self.gate.client_name(sender);
             Some((client, key, bytes))
         });
     }
 
     /// Answers a call, and returns the message framed as in a gRPC call. A read sees what is applied here. `keys` are
     /// those that the caller may use, where roles are on. A panic fails this call, and none of those that share its task.
-    pub(crate) async fn answer_small(
+    pub(crate) async fn execute(
         &self,
-        call: SmallCall,
+        call: KvRequest,
         keys: Option<KeyBounds>,
     ) -> Result<Bytes, Status> {
-        let answer = pin!(self.answer_unguarded(call, keys));
+        let answer = pin!(self.dispatch(call, keys));
         let answer = run_once("etcd-call", answer).await;
         answer.unwrap_or_else(|| {
             let problem = "internal error while handling the request; see the replica's log";
@@ -120,18 +119,14 @@ impl Services {
         })
     }
 
-    async fn answer_unguarded(
-        &self,
-        call: SmallCall,
-        keys: Option<KeyBounds>,
-    ) -> Result<Bytes, Status> {
+    async fn dispatch(&self, call: KvRequest, keys: Option<KeyBounds>) -> Result<Bytes, Status> {
         match call {
-            SmallCall::Range(message) => framed(self.found(request(message, keys)).await),
-            SmallCall::Put(message) => framed(self.run_put(request(message, keys)).await),
-            SmallCall::DeleteRange(message) => {
+            KvRequest::Range(message) => framed(self.run_range(request(message, keys)).await),
+            KvRequest::Put(message) => framed(self.run_put(request(message, keys)).await),
+            KvRequest::DeleteRange(message) => {
                 framed(self.run_delete_range(request(message, keys)).await)
             }
-            SmallCall::Txn(message) => framed(self.run_txn(request(message, keys)).await),
+            KvRequest::Txn(message) => framed(self.run_txn(request(message, keys)).await),
         }
     }
 }
@@ -144,7 +139,7 @@ fn request<T>(message: T, keys: Option<KeyBounds>) -> Request<T> {
     request
 }
 
-fn framed<T: Message>(answer: Answer<T>) -> Result<Bytes, Status> {
+fn framed<T: Message>(answer: GrpcResult<T>) -> Result<Bytes, Status> {
     let message = answer?.into_inner();
     let length = message.encoded_len();
     let length_told = u32::try_from(length);
@@ -165,9 +160,9 @@ mod tests {
 
     use super::*;
 
-    fn read<T: Message>(method: &str, message: T) -> Option<SmallCall> {
+    fn read<T: Message>(method: &str, message: T) -> Option<KvRequest> {
         let framed = framed(Ok(Response::new(message))).unwrap();
-        SmallCall::read(&format!("{KEYS}{method}"), &framed)
+        KvRequest::read(&format!("{KEYS}{method}"), &framed)
     }
 
     fn put(bytes: usize) -> api::PutRequest {
@@ -206,9 +201,9 @@ mod tests {
             range_end: "kez".into(),
             ..delete()
         };
-        assert_eq!(read("Put", put(10)), Some(SmallCall::Put(put(10))));
+        assert_eq!(read("Put", put(10)), Some(KvRequest::Put(put(10))));
         assert!(read("Put", put(REQUEST_BYTES_MAX)).is_none());
-        assert_eq!(read("Range", key()), Some(SmallCall::Range(key())));
+        assert_eq!(read("Range", key()), Some(KvRequest::Range(key())));
         assert!(read("Range", range()).is_none());
         let here = api::RangeRequest {
             serializable: true,
@@ -237,13 +232,13 @@ mod tests {
     fn what_is_packed_or_cut_off_is_left_to_others() {
         let whole = framed(Ok(Response::new(put(10)))).unwrap();
         let path = "/etcdserverpb.KV/Put";
-        assert!(SmallCall::read(path, &whole).is_some());
-        assert!(SmallCall::read("/etcdserverpb.Lease/Put", &whole).is_none());
-        assert!(SmallCall::read(path, &whole.slice(..whole.len() - 1)).is_none());
-        assert!(SmallCall::read(path, &Bytes::new()).is_none());
+        assert!(KvRequest::read(path, &whole).is_some());
+        assert!(KvRequest::read("/etcdserverpb.Lease/Put", &whole).is_none());
+        assert!(KvRequest::read(path, &whole.slice(..whole.len() - 1)).is_none());
+        assert!(KvRequest::read(path, &Bytes::new()).is_none());
         let packed = [&[1][..], &whole[1..]].concat();
-        assert!(SmallCall::read(path, &packed.into()).is_none());
+        assert!(KvRequest::read(path, &packed.into()).is_none());
         let two = [&whole[..], &whole[..]].concat();
-        assert!(SmallCall::read(path, &two.into()).is_none());
+        assert!(KvRequest::read(path, &two.into()).is_none());
     }
 }

@@ -83,7 +83,7 @@ async fn attempt(host: &Arc<Host>) -> Result<(), String> {
         members.push(replica(address, response.client_address));
     }
     if initial.members.first() == Some(&own) {
-        let formed = host.init(members).await;
+        let formed = super::init(host, members).await;
         let cluster =
             formed.map_err(|status| format!("cannot form the cluster: {}", status.message()))?;
         tracing::info!(cluster, "formed the initial cluster");

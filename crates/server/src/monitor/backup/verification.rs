@@ -10,10 +10,12 @@ use std::time::Duration;
 use quorate_raft_store::MemberId;
 use quorate_raft_store::runtime::run_blocking;
 use quorate_rpc::proto::quorate::peer::verify_backup_response::Outcome;
+use quorate_runtime::memory::available_bytes;
 use tokio::process::Command;
 use tokio::time::sleep;
 
 use crate::config::variable;
+use crate::monitor::Monitor;
 use crate::replica::Replica;
 use crate::replica::host::Host;
 
@@ -30,22 +32,22 @@ const BASE_MEMORY: u64 = 256 << 20;
 const SEGMENT_MEMORY: u64 = 700;
 
 /// Has a replica run each test that is due, while this one is the leader.
-pub(super) async fn schedule(host: &Host, replica: &Replica) -> Infallible {
-    let backup = replica.coordinator().backup();
+pub(super) async fn schedule(monitor: &Monitor, replica: &Replica) -> Infallible {
+    let backup = replica.backup();
     // A replica that was killed during a test has left it.
-    drop(Scratch::of(host));
+    drop(Scratch::of(&monitor.host));
     loop {
         sleep(POLL).await;
         let Some(expected) = backup.verification_due() else {
             continue;
         };
         let deposed = async {
-            while replica.coordinator().is_leading() {
+            while replica.node().is_leading() {
                 sleep(POLL).await;
             }
         };
         let tested = tokio::select! {
-            tested = run_anywhere(host, replica) => tested,
+            tested = run_anywhere(monitor, replica) => tested,
             () = deposed => continue,
         };
         let (id, outcome) = match tested {
@@ -78,20 +80,21 @@ pub(super) async fn schedule(host: &Host, replica: &Replica) -> Infallible {
 /// Asks the followers, those with the most disk space first, and last this replica. Returns the first outcome, or why
 /// each has declined.
 async fn run_anywhere(
-    host: &Host,
+    monitor: &Monitor,
     replica: &Replica,
 ) -> Result<(MemberId, Result<u64, String>), String> {
-    let mut followers: Vec<_> = replica.health().told().into_iter().collect();
+    let mut followers: Vec<_> = replica.health().peer_reports().into_iter().collect();
     followers.sort_by_key(|(_, (_, report))| std::cmp::Reverse(report.disk_free_bytes));
     let own = replica.identity().node_id;
     let mut reasons = Vec::new();
     for id in followers.into_iter().map(|(id, _)| id).chain([own]) {
         let outcome = match id == own {
-            true => Ok(Some(run_here(host, replica).await)),
+            true => Ok(Some(run_here(monitor, replica).await)),
             false => {
                 async {
-                    Ok(host
-                        .link_to(id)?
+                    Ok(replica
+                        .links()
+                        .connected(id)?
                         .verify_backup(TIMEOUT + POLL)
                         .await?
                         .outcome)
@@ -111,8 +114,9 @@ async fn run_anywhere(
 }
 
 /// Restores the backup on this replica, if it has the resources.
-pub(crate) async fn run_here(host: &Host, replica: &Replica) -> Outcome {
-    let Ok(_running) = replica.verifying().try_lock() else {
+pub(crate) async fn run_here(monitor: &Monitor, replica: &Replica) -> Outcome {
+    let host = &monitor.host;
+    let Ok(_running) = monitor.verifying.try_lock() else {
         return Outcome::Declined("a verification is already running".to_owned());
     };
     if let Some(why) = obstacle(host, replica).await {
@@ -163,21 +167,16 @@ fn spare_bytes(host: &Host, replica: &Replica) -> u64 {
 
 /// Why this replica should not run the test.
 async fn obstacle(host: &Host, replica: &Replica) -> Option<String> {
-    let coordinator = replica.coordinator();
     // Its own alarm reports this. The backup itself may be sound.
-    if let Err(error) = coordinator.backup().check_target().await {
+    if let Err(error) = replica.backup().check_target().await {
         return Some(error.to_string());
     }
     // The state, and a snapshot of it.
-    let disk = coordinator.consensus().store().disk_bytes() * 2 + DISK_MARGIN;
-    let memory = BASE_MEMORY + coordinator.state().counts().segments as u64 * SEGMENT_MEMORY;
+    let disk = replica.consensus().store().disk_bytes() * 2 + DISK_MARGIN;
+    let memory = BASE_MEMORY + replica.node().state().counts().segments as u64 * SEGMENT_MEMORY;
     let resources = [
         ("disk space", disk, spare_bytes(host, replica)),
-        (
-            "memory",
-            memory,
-            spare_memory(host.history().latest().memory_bytes),
-        ),
+        ("memory", memory, available_bytes().unwrap_or(u64::MAX)),
     ];
     let (what, needed, spare) = resources
         .into_iter()
@@ -189,33 +188,8 @@ async fn obstacle(host: &Host, replica: &Replica) -> Option<String> {
     ))
 }
 
-/// The memory that the machine and the container have left. This process has `own_bytes`.
-fn spare_memory(own_bytes: u64) -> u64 {
-    let read = |path: &str| std::fs::read_to_string(path).unwrap_or_default();
-    let machine = read("/proc/meminfo").lines().find_map(|line| {
-        let kib = line
-            .strip_prefix("MemAvailable:")?
-            .trim()
-            .strip_suffix(" kB")?;
-        Some(kib.parse::<u64>().ok()? << 10)
-    });
-    let limits = [
-        "/sys/fs/cgroup/memory.max",
-        "/sys/fs/cgroup/memory/memory.limit_in_bytes",
-    ];
-    let limit = limits
-        .iter()
-        .find_map(|path| read(path).trim().parse::<u64>().ok());
-    let container = limit.map(|limit| limit.saturating_sub(own_bytes));
-    machine
-        .into_iter()
-        .chain(container)
-        .min()
-        .unwrap_or(u64::MAX)
-}
-
 async fn run_child(replica: &Replica, scratch: &Path) -> io::Result<Output> {
-    let settings = replica.coordinator().backup().settings();
+    let settings = replica.backup().settings();
     let mut command = Command::new("/proc/self/exe");
     command
         .arg0("quorate")

@@ -110,7 +110,7 @@ impl Ring {
     }
 
     /// The samples taken after `since_ms`, averaged so that there are no more than `points`.
-    pub(super) fn tell(&self, since_ms: u64, points: usize) -> GetHistoryResponse {
+    pub(super) fn query(&self, since_ms: u64, points: usize) -> GetHistoryResponse {
         let recent = self.samples.iter().rev();
         let wanted = recent.take_while(|sample| sample.at_ms > since_ms).count();
         let wanted: Vec<&Sample> = self.samples.range(self.samples.len() - wanted..).collect();

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_coord::Coordinator;
-use quorate_coord::service::resident_bytes;
 use quorate_meta::model::DataNode;
 use quorate_replica::clock::{Clocks, SystemClock};
 use quorate_rpc::proto::quorate::peer::{Measures, MethodRate};
+use quorate_runtime::memory::resident_bytes;
 use tokio::time::{Instant, MissedTickBehavior};
 use tokio_util::task::AbortOnDropHandle;
 
@@ -16,9 +16,9 @@ use super::busiest::{Rates, highest};
 use super::ring::{Calls, Figures, Sample};
 use super::{INTERVAL, Latest};
 use crate::metrics::requests::MethodId;
+use crate::monitor::Monitor;
 use crate::monitor::running_out;
 use crate::replica::Replica;
-use crate::replica::host::Host;
 
 /// Methods that the other replicas are told of.
 const METHODS_TOLD: usize = 32;
@@ -37,16 +37,15 @@ struct Sums {
 }
 
 impl Sums {
-    fn of(host: &Host, replica: &Replica) -> Self {
-        let coordinator = replica.coordinator();
-        let applied = coordinator.consensus().store().machine().applied_counts();
+    fn of(monitor: &Monitor, replica: &Replica) -> Self {
+        let applied = replica.consensus().store().machine().applied_counts();
         Self {
             at: Instant::now(),
             is_caught_up: replica.is_caught_up(),
             commands: applied.commands(),
             rows: applied.rows(),
-            proposed: coordinator.proposed(),
-            calls: host.call_counts().sums(),
+            proposed: replica.node().proposer().times().sums(),
+            calls: monitor.requests.sums(),
         }
     }
 }
@@ -141,16 +140,16 @@ fn or_unknown(known: Option<f64>) -> f64 {
 }
 
 /// Takes a sample. Returns the sums for the next one.
-fn measure(host: &Host, replica: &Replica, before: Option<&Sums>) -> Sums {
+fn measure(monitor: &Monitor, replica: &Replica, before: Option<&Sums>) -> Sums {
     let coordinator = replica.coordinator();
-    let now = Sums::of(host, replica);
+    let now = Sums::of(monitor, replica);
     let pace = before.map(|before| Pace {
         before,
         now: &now,
         seconds: now.at.duration_since(before.at).as_secs_f64(),
     });
     let own = pace.as_ref().map(|pace| pace.measures(coordinator));
-    let others = replica.health().told();
+    let others = replica.health().peer_reports();
     let together = own.as_ref().map(|own| {
         let others = others.values();
         let others = others.filter_map(|(_, answer)| answer.measures.as_ref());
@@ -158,7 +157,7 @@ fn measure(host: &Host, replica: &Replica, before: Option<&Sums>) -> Sums {
     });
     let applied = |sum: fn(&Sums) -> u64| or_unknown(pace.as_ref().map(|it| it.of_applied(sum)));
     let (totals, data_nodes) = {
-        let state = coordinator.state();
+        let state = replica.node().state();
         let nodes = state.nodes().filter(|node| DataNode::takes_channels(node));
         (state.segment_totals(), nodes.count())
     };
@@ -181,7 +180,7 @@ fn measure(host: &Host, replica: &Replica, before: Option<&Sums>) -> Sums {
         store_write_seconds: or_unknown(together.as_ref().map(|all| all.store_write_seconds)),
     };
     let at_ms = SystemClock.now_ms();
-    let history = host.history();
+    let history = &monitor.history;
     history.ring.lock().push(Sample {
         at_ms,
         figures,
@@ -189,7 +188,7 @@ fn measure(host: &Host, replica: &Replica, before: Option<&Sums>) -> Sums {
     });
     let latest = Latest {
         measures: own,
-        running_out: running_out::here(host, replica, at_ms),
+        running_out: running_out::here(monitor, replica, at_ms),
         memory_bytes: memory_bytes.unwrap_or(0),
     };
     *history.latest.lock() = Arc::new(latest);
@@ -197,16 +196,18 @@ fn measure(host: &Host, replica: &Replica, before: Option<&Sums>) -> Sums {
 }
 
 /// Takes a sample at once, and then one each ten seconds.
-pub(crate) async fn watch(host: &Arc<Host>, replica: &Arc<Replica>) -> Infallible {
+pub(crate) async fn watch(monitor: &Arc<Monitor>, replica: &Arc<Replica>) -> Infallible {
     let mut tick = tokio::time::interval(INTERVAL);
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut before: Option<Sums> = None;
     loop {
         tick.tick().await;
-        let (own, member, last) = (host.clone(), replica.clone(), before.take());
+        let (own, member, last) = (monitor.clone(), replica.clone(), before.take());
         // It locks the state, for which Raft's threads must not wait.
-        let measuring = host
-            .calls()
+        let measuring = monitor
+            .host
+            .threads()
+            .requests
             .spawn_blocking(move || measure(&own, &member, last.as_ref()));
         match AbortOnDropHandle::new(measuring).await {
             Ok(sums) => before = Some(sums),

@@ -15,6 +15,7 @@ use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
 use crate::monitor::Condition;
+use crate::monitor::status::health_without_alarms;
 use crate::process::watchdog::Watchdog;
 use crate::replica::host::Host;
 
@@ -84,7 +85,7 @@ impl EtcdAdmission {
     ) -> Infallible {
         loop {
             let election = host.timing().election_max;
-            let condition = host.health_within().condition;
+            let condition = health_without_alarms(host).condition;
             let unserved_for = host.replica().map(|own| own.unserved_for());
             let can_serve = is_open(condition, unserved_for.unwrap_or_default(), election);
             let opens = can_serve && !closed.is_cancelled();
@@ -95,7 +96,7 @@ impl EtcdAdmission {
             };
             let has_changed = opens == (*self.availability.borrow() == Availability::Closed);
             // First, so that no client that is admitted finds this replica not ready.
-            host.admit_etcd_clients(opens);
+            host.set_etcd_port_open(opens);
             // Only changes are sent: every open stream wakes at them.
             self.availability
                 .send_if_modified(|before| std::mem::replace(before, now) != now);

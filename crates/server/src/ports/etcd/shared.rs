@@ -10,7 +10,7 @@ use tonic::body::Body;
 use tower::util::Oneshot;
 use tower::{Service, ServiceExt};
 
-use crate::ports::ClientService;
+use crate::ports::context::ClientService;
 
 /// The HTTP paths that etcd serves, beside those of its gateway.
 const ETCD_PAGES: [&str; 5] = ["/health", "/livez", "/readyz", "/version", "/metrics"];

@@ -13,6 +13,7 @@ use futures::StreamExt;
 use futures::future::{BoxFuture, Either};
 use http::{HeaderName, HeaderValue, Request, Response};
 use quorate_rpc::channel::{MAX_DECODE_BYTES, MAX_ENCODE_BYTES, client_port_settings};
+use quorate_rpc::middleware::Outcome;
 use quorate_rpc::peer::Route;
 use quorate_rpc::proto::quorate::peer::peer_server::PeerServer;
 use quorate_rpc::status::{Code, not_applied, to_grpc};
@@ -26,23 +27,21 @@ use tower::util::Oneshot;
 use tower::{Layer, Service, ServiceExt};
 
 use super::PeerService;
-use crate::ports::ClientService;
+use crate::ports::context::{ClientService, PortContext};
 use crate::process::open_files::PEERS_MAX;
-use crate::replica::host::Host;
 
 const BACKLOG: u32 = 1024;
 /// The idle time before a ping, and its timeout. The other side notices a dead connection sooner, and replaces it.
 const KEEP_ALIVE: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(8));
 
-type Outcome = Result<Response<Body>, Infallible>;
-
 /// Serves the peer port until `closed`, and forwarded requests with `clients`. Returns why it has stopped.
-pub(crate) async fn serve(
-    host: Arc<Host>,
+pub(in crate::ports) async fn serve(
+    context: PortContext,
     socket: TcpSocket,
     clients: ClientService,
     closed: CancellationToken,
 ) -> String {
+    let host = context.host.clone();
     let listener = match socket.listen(BACKLOG) {
         Ok(listener) => listener,
         Err(error) => {
@@ -52,7 +51,7 @@ pub(crate) async fn serve(
             );
         }
     };
-    let service = Arc::new(PeerService::new(host.clone(), closed.clone()));
+    let service = Arc::new(PeerService::new(context, closed.clone()));
     let raft = PeerServer::from_arc(service.clone())
         .max_decoding_message_size(MAX_DECODE_BYTES)
         .max_encoding_message_size(MAX_ENCODE_BYTES);
@@ -71,7 +70,7 @@ pub(crate) async fn serve(
     settings.keep_alive = Some(KEEP_ALIVE);
     settings.offload = Some((
         HeaderName::from_static(headers::ROUTE),
-        host.calls().clone(),
+        host.threads().requests.clone(),
     ));
     serve_port(connections, router, settings, None, closed).await;
     "the peer port stopped serving".to_owned()
@@ -86,7 +85,7 @@ struct Router {
 
 impl Router {
     /// Checks that a forwarded request is meant for this member, and marks its sender as a replica.
-    fn admit_forwarded(
+    fn check_forwarded(
         &self,
         route: &HeaderValue,
         request: &mut Request<Body>,
@@ -94,12 +93,12 @@ impl Router {
         // The sender waits for another leader after this code.
         let unavailable = |status: Status| to_grpc(Code::ServiceUnavailable, status.message());
         self.service
-            .admit(Route::from_header(route).as_ref())
+            .addressee(Route::from_header(route).as_ref())
             .map_err(unavailable)?;
         if let Some(caller) = request.extensions_mut().get_mut::<Caller>() {
             // Without TLS, whatever reaches this port can act as a replica anyway.
             (caller.is_peer, caller.was_asked) = (true, true);
-            caller.line.move_to(self.service.host.calls());
+            caller.line.move_to(&self.service.host.threads().requests);
         }
         Ok(())
     }
@@ -120,7 +119,7 @@ impl Service<Request<Body>> for Router {
             .service
             .authenticate(request.extensions().get::<Caller>());
         let admitted = admitted.and_then(|()| match &route {
-            Some(route) => self.admit_forwarded(route, &mut request),
+            Some(route) => self.check_forwarded(route, &mut request),
             None => Ok(()),
         });
         Either::Right(match admitted {

@@ -26,7 +26,7 @@ const AT_ONCE: Timespec = Timespec {
 const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 
 /// What the first process has sent.
-enum Heard {
+enum PeerReport {
     Nothing,
     /// A heartbeat, perhaps with a caller's socket.
     Life(Option<OwnedFd>),
@@ -47,12 +47,12 @@ fn watch(line: &impl AsFd, silence_max: Duration) -> io::Result<()> {
     let (mut lived, mut swept) = (Instant::now(), Instant::now());
     loop {
         match listen(line)? {
-            Heard::Nothing => {}
-            Heard::Life(caller) => {
+            PeerReport::Nothing => {}
+            PeerReport::Life(caller) => {
                 lived = Instant::now();
                 callers.extend(caller.map(TcpStream::from));
             }
-            Heard::End => return Ok(()),
+            PeerReport::End => return Ok(()),
         }
         if lived.elapsed() > silence_max && !callers.is_empty() {
             // The first process logs it when it continues.
@@ -69,10 +69,10 @@ fn watch(line: &impl AsFd, silence_max: Duration) -> io::Result<()> {
     }
 }
 
-fn listen(line: &impl AsFd) -> io::Result<Heard> {
+fn listen(line: &impl AsFd) -> io::Result<PeerReport> {
     let mut look = [PollFd::new(line, PollFlags::IN)];
     match poll(&mut look, Some(&LOOK)) {
-        Ok(0) | Err(Errno::INTR) => return Ok(Heard::Nothing),
+        Ok(0) | Err(Errno::INTR) => return Ok(PeerReport::Nothing),
         Ok(_) => {}
         Err(error) => return Err(error.into()),
     }
@@ -82,14 +82,14 @@ fn listen(line: &impl AsFd) -> io::Result<Heard> {
     let mut parts = [IoSliceMut::new(&mut sign)];
     let heard = recvmsg(line, &mut parts, &mut beside, RecvFlags::CMSG_CLOEXEC)?;
     if heard.bytes == 0 {
-        return Ok(Heard::End);
+        return Ok(PeerReport::End);
     }
     // `None` also if this process could take no further socket.
     let caller = beside.drain().find_map(|message| match message {
         RecvAncillaryMessage::ScmRights(mut sockets) => sockets.next(),
         _ => None,
     });
-    Ok(Heard::Life(caller))
+    Ok(PeerReport::Life(caller))
 }
 
 /// Drops connections that have ended.

@@ -3,6 +3,7 @@
 use quorate_meta::command::Command;
 use quorate_meta::pb::{self, CompactionKind};
 use quorate_meta::plan::compact::{self, Clustering, CompactionGroup};
+use quorate_runtime::millis;
 use tokio::time::Instant;
 
 use super::expiry;
@@ -83,7 +84,7 @@ pub(crate) async fn start_clustering(
             inputs: planned.inputs.clone(),
             max_rows: own.segment.rows_max,
             max_size_bytes: own.segment.size_bytes_max,
-            timeout_ms: u64::try_from(timeout.as_millis()).unwrap_or(u64::MAX),
+            timeout_ms: millis(timeout),
             clustering_field: planned.field,
             preferred_rows: planned.preferred_rows,
             centroids: planned.centroids,

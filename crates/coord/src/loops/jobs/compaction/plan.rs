@@ -14,7 +14,7 @@ use quorate_rpc::proto::milvus::data::{
 
 use super::JobRefusal;
 use crate::coordinator::Coordinator;
-use crate::error::{CoordError, Result};
+use crate::error::{ApiError, Result};
 use crate::leader::Scope;
 use crate::wire;
 use crate::wire::schema_of;
@@ -137,7 +137,7 @@ pub(super) fn read(
     row: &Compaction,
 ) -> std::result::Result<(CompactionPlan, Read), JobRefusal> {
     read_files(coordinator, row).map_err(|error| match error {
-        CoordError::Rejected(_, reason) => JobRefusal::Never(reason),
+        ApiError::Rejected(_, reason) => JobRefusal::Never(reason),
         error => JobRefusal::Again(error.to_string()),
     })
 }

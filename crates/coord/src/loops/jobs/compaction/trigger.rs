@@ -12,12 +12,13 @@ use quorate_meta::plan;
 use quorate_meta::plan::compact::{
     self, CompactionGroup, IdleReason, PlannedCompaction, SkipReason,
 };
+use quorate_runtime::millis;
 use tokio::time::Instant;
 
 use super::expiry::{self, Aging, aging, drop_expired, rewrite_or_drop};
 use super::idle::{has_room, is_optional, may_plan, pause};
 use crate::coordinator::Coordinator;
-use crate::error::{CoordError, Result};
+use crate::error::{ApiError, Result};
 use crate::leader::{ScanKind, Scope};
 use crate::settings::LeaderPolicy;
 
@@ -210,12 +211,12 @@ async fn start_all(
     let policy = &coordinator.settings().policy;
     for planned in tasks {
         has_room(&coordinator.state(), policy)
-            .map_err(|full| CoordError::Overloaded(full.to_string()))?;
+            .map_err(|full| ApiError::Overloaded(full.to_string()))?;
         if planned.kind == CompactionKind::Sort {
             // Other groups of the collection were planned at the same time.
             let collection = planned.group.collection;
             compact::sort_capacity(&coordinator.state(), collection, &policy.plan)
-                .map_err(|full| CoordError::Overloaded(full.to_string()))?;
+                .map_err(|full| ApiError::Overloaded(full.to_string()))?;
         }
         let plan_id = start(coordinator, scope, planned, 0).await?;
         tracing::info!(
@@ -232,7 +233,7 @@ async fn start_all(
 }
 
 fn timeout_ms(policy: &LeaderPolicy) -> u64 {
-    u64::try_from(policy.compaction.timeout.as_millis()).unwrap_or(u64::MAX)
+    millis(policy.compaction.timeout)
 }
 
 /// Starts a planned task: a row of the state that holds its segments. Returns the plan's id.

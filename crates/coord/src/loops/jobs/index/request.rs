@@ -7,7 +7,7 @@ use quorate_rpc::proto::milvus::index::CreateJobRequest;
 use quorate_rpc::proto::milvus::schema::{DataType, FieldSchema};
 
 use crate::coordinator::Coordinator;
-use crate::error::{CoordError, Result};
+use crate::error::{ApiError, Result};
 use crate::wire;
 use crate::wire::schema_of;
 
@@ -48,7 +48,7 @@ pub(super) fn read(coordinator: &Coordinator, row: &IndexBuild, version: u32) ->
         .into_iter()
         .find(|field| field.field_id == index.field_id)
         .ok_or_else(|| {
-            CoordError::Internal(format!(
+            ApiError::Internal(format!(
                 "index {} is on field {}, which collection {} does not have",
                 index.name, index.field_id, row.collection
             ))

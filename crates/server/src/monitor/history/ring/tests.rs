@@ -44,19 +44,19 @@ fn values<'a>(told: &'a GetHistoryResponse, name: &str, label: &str) -> &'a [f64
 
 #[test]
 fn samples_are_told_as_they_are_where_there_is_room() {
-    let told = ring(&[1.0, 2.0, 4.0]).tell(1, 2);
+    let told = ring(&[1.0, 2.0, 4.0]).query(1, 2);
     assert_eq!((told.began_ms, told.step_ms), (1, 10_000));
     assert_eq!(told.time_ms, [2, 3]);
     assert_eq!(values(&told, "writes_per_second", ""), [2.0, 4.0]);
     assert_eq!(values(&told, "segments", "Flushed"), [2.0, 4.0]);
-    let nothing = ring(&[1.0]).tell(1, 2);
+    let nothing = ring(&[1.0]).query(1, 2);
     assert!(nothing.time_ms.is_empty() && nothing.began_ms == 1);
-    assert_eq!(Ring::default().tell(0, 2).began_ms, 0);
+    assert_eq!(Ring::default().query(0, 2).began_ms, 0);
 }
 
 #[test]
 fn many_samples_are_averaged_without_those_that_are_not_known() {
-    let told = ring(&[1.0, 3.0, f64::NAN, 5.0, f64::NAN, f64::NAN]).tell(0, 3);
+    let told = ring(&[1.0, 3.0, f64::NAN, 5.0, f64::NAN, f64::NAN]).query(0, 3);
     assert_eq!((told.step_ms, &told.time_ms[..]), (20_000, &[2, 4, 6][..]));
     let means = values(&told, "stored_bytes", "");
     assert_eq!(means[..2], [2.0, 5.0]);
@@ -69,7 +69,7 @@ fn a_day_is_kept_and_the_beginning_remembered() {
     for at_ms in 1..=SAMPLES_MAX as u64 + 1 {
         ring.push(sample(at_ms, 0.0));
     }
-    let told = ring.tell(0, usize::MAX);
+    let told = ring.query(0, usize::MAX);
     assert_eq!(told.time_ms.len(), SAMPLES_MAX);
     assert_eq!((told.began_ms, told.time_ms[0]), (1, 2));
 }
@@ -89,7 +89,7 @@ fn the_busiest_methods_have_a_series_each() {
             ..sample(at_ms, 0.0)
         });
     }
-    let told = ring.tell(0, 9);
+    let told = ring.query(0, 9);
     let puts = values(&told, "calls_per_second", "KV/Put");
     assert!(puts[0].is_nan());
     assert_eq!(puts[1..], [5.0, 0.0]);

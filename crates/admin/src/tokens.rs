@@ -1,19 +1,21 @@
 //! Creates, lists and revokes access tokens. The secret is returned only once, on creation.
 
+use quorate_leadership::Consistency::{self, Linearizable};
 use quorate_leadership::WallTimes;
+use quorate_leadership::{ApiError, Result};
 use quorate_meta::command::Command;
+use quorate_meta::text::hex;
 use quorate_meta::{State, Ts, pb};
 use quorate_replica::machine::tokens::{hash, role_of, to_row};
 use quorate_rpc::Role;
 use quorate_rpc::access::bound_to;
 use quorate_rpc::proto::quorate::admin::{
-    CreateTokenRequest, CreateTokenResponse, ListTokensResponse, RevokeTokenRequest,
-    RevokeTokenResponse, Token,
+    CreateTokenRequest, CreateTokenResponse, ListTokensRequest, ListTokensResponse,
+    RevokeTokenRequest, RevokeTokenResponse, Token,
 };
 
-use super::audit::trail_text;
-use crate::coordinator::Coordinator;
-use crate::error::{CoordError, Result};
+use crate::admin::Admin;
+use crate::audit::trail_text;
 
 /// Longest life of a token.
 pub const TOKEN_SECONDS_MAX: u64 = 10 * 366 * 24 * 3600;
@@ -39,7 +41,7 @@ fn listed(state: &State, row: &pb::AccessTokenRow, now: Ts, times: &WallTimes) -
 /// The token that a request names by its id or its name.
 fn wanted<'a>(state: &'a State, request: &RevokeTokenRequest) -> Result<&'a pb::AccessTokenRow> {
     let (found, asked) = match (request.id, request.name.as_str()) {
-        (0, "") => return Err(CoordError::Invalid("specify a token by ID or name".into())),
+        (0, "") => return Err(ApiError::Invalid("specify a token by ID or name".into())),
         (0, name) => {
             let found = state.access_tokens().find(|row| row.name == name);
             (found, trail_text(name))
@@ -47,15 +49,17 @@ fn wanted<'a>(state: &'a State, request: &RevokeTokenRequest) -> Result<&'a pb::
         (id, "") => (state.access_token(id), id.to_string()),
         _ => {
             let problem = "specify a token by ID or by name, not both";
-            return Err(CoordError::Invalid(problem.into()));
+            return Err(ApiError::Invalid(problem.into()));
         }
     };
-    found
-        .map(|row| row.as_ref())
-        .ok_or(CoordError::TokenNotFound(asked))
+    found.map(|row| row.as_ref()).ok_or_else(|| {
+        let text =
+            format!("there is no token {asked}; `quorate tokens list` shows the existing tokens");
+        ApiError::NotFound(None, text)
+    })
 }
 
-impl Coordinator {
+impl Admin {
     /// Makes a token for `who`.
     ///
     /// # Errors
@@ -66,24 +70,24 @@ impl Coordinator {
         who: &str,
         request: CreateTokenRequest,
     ) -> Result<CreateTokenResponse> {
-        let scope = self.scope()?;
-        let role: Role = request.role.parse().map_err(CoordError::Invalid)?;
-        let keys = bound_to(role, request.key_prefixes).map_err(CoordError::Invalid)?;
+        let epoch = self.node.epoch()?;
+        let role: Role = request.role.parse().map_err(ApiError::Invalid)?;
+        let keys = bound_to(role, request.key_prefixes).map_err(ApiError::Invalid)?;
         let name = request.name;
         if name.trim() != name || name.chars().any(char::is_control) {
-            return Err(CoordError::Invalid(
+            return Err(ApiError::Invalid(
                 "a token name must be a single line without leading or trailing spaces".into(),
             ));
         }
         let seconds = request.expires_seconds;
         if !(1..=TOKEN_SECONDS_MAX).contains(&seconds) {
-            return Err(CoordError::Invalid(format!(
+            return Err(ApiError::Invalid(format!(
                 "a token's lifetime must be 1 to {TOKEN_SECONDS_MAX} seconds, not {seconds}"
             )));
         }
-        let id = scope.alloc_ids(1).await?;
-        let secret = format!("{PREFIX}{}", crate::wire::hex(&rand::random::<[u8; 32]>()));
-        let now = scope.clock.stamp();
+        let id = epoch.alloc_ids(1).await?;
+        let secret = format!("{PREFIX}{}", hex(&rand::random::<[u8; 32]>()));
+        let now = epoch.clock.stamp();
         let row = pb::CreateAccessToken {
             id,
             name,
@@ -93,10 +97,13 @@ impl Coordinator {
             expires_at: now.plus_ms(seconds * 1000).0,
             key_prefixes: keys.prefixes().to_vec(),
         };
-        scope
+        epoch
             .propose_unfenced(Command::CreateAccessToken(row.clone()))
             .await?;
-        let created_at = self.node().wall_times(&self.state())?.at(now);
+        let created_at = self
+            .node
+            .wall_times(&self.node.state(), Linearizable)?
+            .at(now);
         let token = Token {
             id,
             name: row.name,
@@ -118,16 +125,16 @@ impl Coordinator {
     /// # Errors
     /// There is no such token, or this replica does not lead.
     pub async fn revoke_token(&self, request: RevokeTokenRequest) -> Result<RevokeTokenResponse> {
-        let scope = self.scope()?;
-        let now = scope.clock.stamp();
+        let epoch = self.node.epoch()?;
+        let now = epoch.clock.stamp();
         let token = {
-            let state = self.read().await?;
-            let times = self.node().wall_times(&state)?;
+            let state = self.node.read(Linearizable).await?;
+            let times = self.node.wall_times(&state, Linearizable)?;
             listed(&state, wanted(&state, &request)?, now, &times)
         };
         let command = Command::RevokeAccessToken(pb::RevokeAccessToken { id: token.id });
         // Its client may be the one that has filled the disks.
-        scope.propose_unfenced_essential(command).await?;
+        epoch.propose_unfenced_essential(command).await?;
         Ok(RevokeTokenResponse { token: Some(token) })
     }
 
@@ -135,11 +142,14 @@ impl Coordinator {
     ///
     /// # Errors
     /// This replica does not lead.
-    pub async fn list_tokens(&self) -> Result<ListTokensResponse> {
-        let notes = self.notes()?;
-        let state = self.read().await?;
-        let now = notes.now(&state)?;
-        let times = self.node().wall_times(&state)?;
+    pub async fn list_tokens(
+        &self,
+        _: ListTokensRequest,
+        consistency: Consistency,
+    ) -> Result<ListTokensResponse> {
+        let state = self.node.read(consistency).await?;
+        let now = self.now(&state, consistency)?;
+        let times = self.node.wall_times(&state, consistency)?;
         let tokens = state
             .access_tokens()
             .map(|row| listed(&state, row, now, &times));

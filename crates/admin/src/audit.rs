@@ -4,6 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{ControlFlow, Range};
 
 use prost::Message;
+use quorate_leadership::Consistency;
+use quorate_leadership::{ApiError, Result};
 use quorate_meta::command::Command;
 use quorate_meta::decide::limits::ACTION_TEXT_BYTES_MAX;
 use quorate_meta::state::key;
@@ -11,8 +13,7 @@ use quorate_meta::{Ts, pb};
 use quorate_raft_store::ReadView;
 use quorate_rpc::proto::quorate::admin::{self, ListAuditRequest, ListAuditResponse};
 
-use crate::coordinator::Coordinator;
-use crate::error::{CoordError, Result};
+use crate::admin::Admin;
 
 /// Entries in a page, unless the request says how many.
 const PAGE: u64 = 100;
@@ -26,7 +27,7 @@ pub fn trail_text(text: &str) -> String {
     text.chars().map(plain).collect()
 }
 
-impl Coordinator {
+impl Admin {
     /// Records an action before it is carried out. Returns its number in the trail.
     ///
     /// # Errors
@@ -37,7 +38,8 @@ impl Coordinator {
             what: trail_text(what),
         };
         let reply = self
-            .scope()?
+            .node
+            .epoch()?
             .propose_unfenced_essential(Command::RecordAction(record))
             .await?;
         Ok(u64::try_from(reply.id).unwrap_or_default())
@@ -52,7 +54,8 @@ impl Coordinator {
             number,
             outcome: trail_text(outcome),
         };
-        self.scope()?
+        self.node
+            .epoch()?
             .propose_unfenced_essential(Command::EndAction(end))
             .await
             .map(drop)
@@ -62,14 +65,18 @@ impl Coordinator {
     ///
     /// # Errors
     /// This replica does not lead, or its disk failed.
-    pub async fn list_audit(&self, request: ListAuditRequest) -> Result<ListAuditResponse> {
+    pub async fn list_audit(
+        &self,
+        request: ListAuditRequest,
+        consistency: Consistency,
+    ) -> Result<ListAuditResponse> {
         let limit = match request.limit {
             0 => PAGE,
             limit => u64::from(limit).min(ACTIONS_PAGE_MAX),
         };
         let (kept, times) = {
-            let state = self.read().await?;
-            (state.actions(), self.node().wall_times(&state)?)
+            let state = self.node.read(consistency).await?;
+            (state.actions(), self.node.wall_times(&state, consistency)?)
         };
         let since = times.ago(request.since_seconds);
         let end = match request.before {
@@ -116,18 +123,17 @@ impl Coordinator {
     /// # Errors
     /// The disk failed.
     fn actions(&self, numbers: Range<u64>) -> Result<Vec<admin::Action>> {
-        let store = self.consensus().store();
+        let store = self.node.consensus().store();
         let read = store.with_view(|view| read_actions(view, numbers));
-        read.and_then(|read| read).map_err(|error| {
-            CoordError::Internal(format!("the audit trail cannot be read: {error}"))
-        })
+        read.and_then(|read| read)
+            .map_err(|error| ApiError::Internal(format!("the audit trail cannot be read: {error}")))
     }
 
     /// The entries with these numbers, as far as they are kept.
     ///
     /// # Errors
     /// The disk failed.
-    pub(super) fn actions_by_number(
+    pub(crate) fn actions_by_number(
         &self,
         numbers: &[u64],
     ) -> Result<BTreeMap<u64, admin::Action>> {

@@ -1,5 +1,7 @@
 //! Operator decisions about jumps of the replicas' clocks (`docs/rules.md` §9).
 
+use quorate_leadership::Consistency::Linearizable;
+use quorate_leadership::{ApiError, Result};
 use quorate_meta::command::Command;
 use quorate_meta::{RejectReason, pb};
 use quorate_rpc::proto::quorate::admin::{
@@ -7,10 +9,9 @@ use quorate_rpc::proto::quorate::admin::{
     TakeBackClockJumpResponse,
 };
 
-use crate::coordinator::Coordinator;
-use crate::error::{CoordError, Result};
+use crate::admin::Admin;
 
-impl Coordinator {
+impl Admin {
     /// Counts the latest jump of the clocks as time that has passed.
     ///
     /// # Errors
@@ -19,13 +20,13 @@ impl Coordinator {
         &self,
         _: CountClockJumpRequest,
     ) -> Result<CountClockJumpResponse> {
-        let scope = self.scope()?;
-        let time = self.read().await?.time().clone();
+        let epoch = self.node.epoch()?;
+        let time = self.node.read(Linearizable).await?.time().clone();
         let jump_ms = match (time.ahead_ms, time.counted_ms) {
             (0, 0) => {
                 let problem =
                     "the replicas' clocks have not jumped, or the jump is too recent to confirm";
-                return Err(CoordError::Rejected(
+                return Err(ApiError::Rejected(
                     RejectReason::IllegalState,
                     problem.into(),
                 ));
@@ -39,7 +40,7 @@ impl Coordinator {
             (ahead_ms, _) => ahead_ms,
         };
         let command = Command::CountTime(pb::CountTime { passed_ms: jump_ms });
-        scope.propose_unfenced(command).await?;
+        epoch.propose_unfenced(command).await?;
         Ok(CountClockJumpResponse { jump_ms })
     }
 
@@ -51,10 +52,10 @@ impl Coordinator {
         &self,
         _: TakeBackClockJumpRequest,
     ) -> Result<TakeBackClockJumpResponse> {
-        let scope = self.scope()?;
+        let epoch = self.node.epoch()?;
         let command = Command::TakeTimeBack(pb::TakeTimeBack { behind_ms: 0 });
-        scope.propose_unfenced(command).await?;
-        let jump_ms = self.state().time().skipped_ms;
+        epoch.propose_unfenced(command).await?;
+        let jump_ms = self.node.state().time().skipped_ms;
         Ok(TakeBackClockJumpResponse { jump_ms })
     }
 }

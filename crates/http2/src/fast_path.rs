@@ -9,14 +9,14 @@ use crate::link::{Link, Part};
 use crate::reason::Reason;
 
 /// Takes requests that have arrived whole, to answer many of them at a time. It is asked before the service.
-pub trait Express: Send + 'static {
+pub trait FastPath: Send + 'static {
     /// Takes a call, or returns it for the service. It must not block: the connection waits meanwhile.
-    fn take(&mut self, call: WholeRequest) -> Option<WholeRequest>;
+    fn take(&mut self, call: FastRequest) -> Option<FastRequest>;
 }
 
 /// A request that has arrived whole, and the way for its answer.
 #[derive(Debug)]
-pub struct WholeRequest {
+pub struct FastRequest {
     /// The request.
     pub request: Request<Bytes>,
     /// Where its answer goes.
@@ -33,7 +33,7 @@ pub struct Reply {
 
 /// A complete answer.
 #[derive(Clone, Debug)]
-pub struct WholeResponse {
+pub struct FastResponse {
     /// Status and headers. Answers that are alike share them.
     pub head: Arc<(StatusCode, HeaderMap)>,
     /// The body, and the trailers behind it, which are shared likewise. None: the head says everything.
@@ -49,7 +49,7 @@ impl Reply {
     }
 
     /// Answers the call. All answers that are sent before the connection has its turn leave together.
-    pub fn send(mut self, answer: WholeResponse) {
+    pub fn send(mut self, answer: FastResponse) {
         self.end(Part::Whole(answer));
     }
 

@@ -1,16 +1,28 @@
 //! Upcoming deadlines: token expiry and overdue backups. Each replica reports its own disks and certificates.
 
+use std::time::Duration;
+
+use quorate_leadership::Consistency;
+use quorate_leadership::Result;
 use quorate_meta::model::EventKind;
 use quorate_meta::text::format_duration;
 use quorate_meta::{State, Ts, pb};
 use quorate_rpc::proto::quorate::admin::RunningOut;
+use quorate_runtime::millis;
 
-use crate::coordinator::Coordinator;
-use crate::error::Result;
+use crate::admin::Admin;
 
 const DAY_MS: u64 = 24 * 3600 * 1000;
 /// How long before something runs out it is told.
 const AHEAD_MS: u64 = 30 * DAY_MS;
+
+/// The leader's schedule of backup snapshots.
+pub struct SnapshotSchedule {
+    /// The time between two snapshots.
+    pub interval: Duration,
+    /// When the newest one was taken, in Unix milliseconds; 0 if the leader knows of none.
+    pub saved_ms: u64,
+}
 
 /// When something runs out, as Unix times in milliseconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -115,33 +127,26 @@ fn leader_began_ms(state: &State) -> Option<u64> {
     Some(Ts(row.at).ms())
 }
 
-impl Coordinator {
+impl Admin {
     /// What runs out in the cluster as a whole. Only operators are told of tokens.
     ///
     /// # Errors
     /// This replica does not lead.
-    pub async fn running_out(&self, for_operators: bool) -> Result<Vec<RunningOut>> {
-        let notes = self.notes()?;
-        let schedule = self
-            .backup()
-            .status()
-            .and(self.settings().backup.snapshot.interval());
-        let state = self.read().await?;
-        let now_ms = notes.now(&state)?.ms();
+    pub async fn running_out(
+        &self,
+        for_operators: bool,
+        snapshots: Option<SnapshotSchedule>,
+        consistency: Consistency,
+    ) -> Result<Vec<RunningOut>> {
+        let state = self.node.read(consistency).await?;
+        let now_ms = self.now(&state, consistency)?.ms();
         let mut found = Vec::new();
         if for_operators {
             found.extend(tokens(&state, now_ms));
         }
-        // Without a leader nobody knows, and nobody saves any.
-        if let Some(schedule) = schedule {
-            let saved_ms = self.backup().snapshot_saved_ms().unwrap_or(0);
-            let schedule_ms = u64::try_from(schedule.as_millis()).unwrap_or(u64::MAX);
-            found.extend(backup(
-                saved_ms,
-                leader_began_ms(&state),
-                schedule_ms,
-                now_ms,
-            ));
+        if let Some(SnapshotSchedule { interval, saved_ms }) = snapshots {
+            let began_ms = leader_began_ms(&state);
+            found.extend(backup(saved_ms, began_ms, millis(interval), now_ms));
         }
         Ok(found)
     }

@@ -6,23 +6,22 @@ use std::time::Duration;
 use futures::future::join_all;
 use quorate_etcd::inspect::lease_text;
 use quorate_rpc::proto::quorate::peer::{ActivityRequest, ActivityResponse, LeaseClient};
-use tonic::Status;
 
-use crate::replica::host::Host;
+use crate::replica::Replica;
 
 /// How long another replica may take to report its activity.
 const PEER_TIMEOUT: Duration = Duration::from_secs(2);
 
-impl Host {
+impl Replica {
     /// The responses of all replicas, and the replicas that sent none.
     pub(crate) async fn gather_activity(
         &self,
         request: ActivityRequest,
-    ) -> Result<(Vec<ActivityResponse>, Vec<u64>), Status> {
-        let coordinator = self.coordinator()?;
-        let consensus = coordinator.consensus();
+    ) -> (Vec<ActivityResponse>, Vec<u64>) {
+        let consensus = self.consensus();
         let ask = async |id| {
-            self.link_to(id)?
+            self.links()
+                .connected(id)?
                 .activity(request.clone(), PEER_TIMEOUT)
                 .await
         };
@@ -35,26 +34,23 @@ impl Host {
                 Err(_) => missing.push(id),
             }
         }
-        responses.push(coordinator.etcd().own_activity(&request));
-        Ok((responses, missing))
+        responses.push(self.etcd().own_activity(&request));
+        (responses, missing)
     }
 
     /// The client that last used each of these leases on any replica, by the lease's ID in hexadecimal.
-    pub(crate) async fn lease_clients(
-        &self,
-        lease_ids: Vec<i64>,
-    ) -> Result<BTreeMap<String, LeaseClient>, Status> {
+    pub(crate) async fn lease_clients(&self, lease_ids: Vec<i64>) -> BTreeMap<String, LeaseClient> {
         let request = ActivityRequest {
             lease_ids,
             ..ActivityRequest::default()
         };
-        let (responses, _) = self.gather_activity(request).await?;
+        let (responses, _) = self.gather_activity(request).await;
         let known = responses.into_iter().flat_map(|it| it.lease_clients);
         let mut known: Vec<LeaseClient> = known.collect();
         known.sort_by_key(|it| it.age_ms);
         let oldest_first = known.into_iter().rev();
-        Ok(oldest_first
+        oldest_first
             .map(|it| (lease_text(it.lease_id), it))
-            .collect())
+            .collect()
     }
 }

@@ -1,26 +1,32 @@
 //! Annotations: a linearizable register per key.
 
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_leadership::Consistency;
+use quorate_leadership::{ApiError, Result};
+use quorate_leadership::{Epoch, ResponseBudget};
 use quorate_meta::command::Command;
 use quorate_meta::pb::{self, compare_and_set_annotation};
 use quorate_rpc::proto::quorate::meta::{
     Annotation, CompareAndSetRequest, CompareAndSetResponse, GetRequest, GetResponse, ListRequest,
     ListResponse, PutRequest, PutResponse, compare_and_set_request,
 };
+use quorate_runtime::millis;
+use tokio::sync::Notify;
 
-use super::answer::ResponseBudget;
-use crate::coordinator::Coordinator;
-use crate::error::{CoordError, Result};
-use crate::leader::Scope;
+use crate::admin::Admin;
 
 /// Shortest request token: long enough that two callers never pick the same.
 const TOKEN_BYTES_MIN: usize = 16;
 /// Keys in a page, unless the request says how many.
 const PAGE: u32 = 1000;
 const PAGE_MAX: u32 = 10_000;
+const EXPIRY_INTERVAL: Duration = Duration::from_secs(1);
 
 fn check_token(token: &[u8]) -> Result<()> {
     if !token.is_empty() && token.len() < TOKEN_BYTES_MIN {
-        return Err(CoordError::Invalid(format!(
+        return Err(ApiError::Invalid(format!(
             "a request token must be empty or at least {TOKEN_BYTES_MIN} bytes long"
         )));
     }
@@ -35,10 +41,10 @@ fn to_annotation(row: &pb::Annotation) -> Annotation {
     }
 }
 
-impl Coordinator {
-    fn token_expiry(&self, scope: &Scope) -> u64 {
-        let ttl = u64::try_from(self.settings().policy.token_ttl.as_millis()).unwrap_or(0);
-        scope.clock.stamp().plus_ms(ttl).0
+impl Admin {
+    fn token_expiry(&self, epoch: &Epoch) -> u64 {
+        let ttl = millis(self.settings.load().request_token_ttl);
+        epoch.clock.stamp().plus_ms(ttl).0
     }
 
     /// Sets a key.
@@ -46,14 +52,14 @@ impl Coordinator {
     /// # Errors
     /// A bad key or value, too many annotations, or this replica does not lead.
     pub async fn put(&self, request: PutRequest) -> Result<PutResponse> {
-        let scope = self.scope()?;
+        let epoch = self.node.epoch()?;
         check_token(&request.token)?;
-        let reply = scope
+        let reply = epoch
             .propose_unfenced(Command::PutAnnotation(pb::PutAnnotation {
                 key: request.key,
                 value: request.value.to_vec().into(),
                 token: request.token.to_vec().into(),
-                token_expires_at: self.token_expiry(&scope),
+                token_expires_at: self.token_expiry(&epoch),
             }))
             .await?;
         Ok(PutResponse {
@@ -65,8 +71,8 @@ impl Coordinator {
     ///
     /// # Errors
     /// This replica does not lead.
-    pub async fn get(&self, request: GetRequest) -> Result<GetResponse> {
-        let state = self.read().await?;
+    pub async fn get(&self, request: GetRequest, consistency: Consistency) -> Result<GetResponse> {
+        let state = self.node.read(consistency).await?;
         Ok(GetResponse {
             annotation: state.annotation(&request.key).map(|row| to_annotation(row)),
         })
@@ -82,9 +88,9 @@ impl Coordinator {
     ) -> Result<CompareAndSetResponse> {
         use compare_and_set_annotation::Expected as Stored;
         use compare_and_set_request::Expected as Asked;
-        let scope = self.scope()?;
+        let epoch = self.node.epoch()?;
         check_token(&request.token)?;
-        let reply = scope
+        let reply = epoch
             .propose_unfenced(Command::CompareAndSetAnnotation(
                 pb::CompareAndSetAnnotation {
                     key: request.key,
@@ -94,7 +100,7 @@ impl Coordinator {
                     }),
                     new_value: request.new_value.map(|value| value.to_vec().into()),
                     token: request.token.to_vec().into(),
-                    token_expires_at: self.token_expiry(&scope),
+                    token_expires_at: self.token_expiry(&epoch),
                 },
             ))
             .await?;
@@ -108,12 +114,16 @@ impl Coordinator {
     ///
     /// # Errors
     /// This replica does not lead.
-    pub async fn list(&self, request: ListRequest) -> Result<ListResponse> {
+    pub async fn list(
+        &self,
+        request: ListRequest,
+        consistency: Consistency,
+    ) -> Result<ListResponse> {
         let limit = match request.limit {
             0 => PAGE,
             limit => limit.min(PAGE_MAX),
         } as usize;
-        let state = self.read().await?;
+        let state = self.node.read(consistency).await?;
         let mut room = ResponseBudget::of_part("");
         let mut response = ListResponse::default();
         for row in state.annotations(&request.prefix, &request.after) {
@@ -125,5 +135,25 @@ impl Coordinator {
             response.annotations.push(annotation);
         }
         Ok(response)
+    }
+}
+
+/// Removes expired request tokens until the epoch ends.
+pub(crate) async fn expire_tokens(admin: Arc<Admin>, epoch: Arc<Epoch>) {
+    let never = Notify::new();
+    while epoch.next_round(&never, EXPIRY_INTERVAL).await {
+        // A leader whose wall clock is ahead would otherwise remove its predecessor's tokens at once, and a retried
+        // request would take effect twice.
+        if epoch.clock.even_for() < admin.settings.load().request_token_ttl {
+            continue;
+        }
+        let now = epoch.clock.stamp();
+        while admin.node.state().has_expired_tokens(now) {
+            let command = Command::ExpireTokens(pb::ExpireTokens {});
+            if let Err(error) = epoch.propose_fenced_at(now, command).await {
+                tracing::info!(%error, "failed to remove expired request tokens; will retry");
+                break;
+            }
+        }
     }
 }

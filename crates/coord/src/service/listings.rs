@@ -1,45 +1,33 @@
-//! Administrative RPCs.
+//! Listings of segments, channels and data nodes.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_meta::command::{Command, encode_entry, unfenced};
+use quorate_leadership::Consistency;
+use quorate_leadership::ResponseBudget;
 use quorate_meta::model::channel::state_name;
-use quorate_meta::model::restore::Origin;
 use quorate_meta::model::{self, Segment, SegmentState};
-use quorate_meta::{CollectionId, DataNodeId, SegmentId, State, feature, pb};
-use quorate_replica::machine::{CheckError, table_name};
+use quorate_meta::{CollectionId, DataNodeId, SegmentId, State};
 use quorate_rpc::proto::quorate::admin::{
-    Channel, ClusterOrigin, GetCheckRequest, GetCheckResponse, ListChannelsRequest,
-    ListChannelsResponse, ListNodesRequest, ListNodesResponse, ListSegmentsRequest,
-    ListSegmentsResponse, MarkCheckResponse, Node, ObjectStore, Replica, StatusResponse, TableHash,
+    Channel, ListChannelsRequest, ListChannelsResponse, ListNodesRequest, ListNodesResponse,
+    ListSegmentsRequest, ListSegmentsResponse, Node,
 };
+use quorate_runtime::millis;
 
-use super::answer::{IN_PAGES, Listing, ResponseBudget, SLICE};
+use super::answer::{IN_PAGES, Listing, SLICE};
 use super::info::{READ_SLICE, check_id_count};
 use super::segment_ids;
 use crate::coordinator::Coordinator;
-use crate::error::{CoordError, Result};
+use crate::error::Result;
 use crate::leader::NodeOrder;
 use crate::leader_notes::LeaderNotes;
 use crate::milvus::server_id;
-use crate::wire::{self, hex};
-use quorate_leadership::own_state::staleness;
+use crate::wire::{self};
 
 /// Segments in a page, unless the request says how many.
 const PAGE: usize = 10_000;
 const PAGE_MAX: usize = 100_000;
-/// How long a check may take.
-const CHECK_TIMEOUT_MS: u32 = 30_000;
-
-fn table_hash(table: &quorate_raft_store::TableHash) -> TableHash {
-    TableHash {
-        name: table_name(table.table),
-        rows: table.rows,
-        hash: hex(&table.hash),
-    }
-}
 
 /// Why a channel is not watched, or nothing on it is flushed; empty if no problem is known.
 fn hindrance(notes: &LeaderNotes, row: &model::Channel) -> Result<String> {
@@ -51,95 +39,7 @@ fn hindrance(notes: &LeaderNotes, row: &model::Channel) -> Result<String> {
     }
 }
 
-fn origin_of(state: &State) -> Option<ClusterOrigin> {
-    let (source, drill) = match state.origin() {
-        Origin::Fresh => return None,
-        Origin::Restored(source) => (source, false),
-        Origin::Drill(source) => (source, true),
-    };
-    let pb::Ancestor { cluster_id, index } = source.cloned().unwrap_or_default();
-    Some(ClusterOrigin {
-        cluster_id,
-        index,
-        drill,
-    })
-}
-
 impl Coordinator {
-    /// This replica's own view.
-    pub fn status(&self, cluster_id: &str) -> StatusResponse {
-        let raft = self.consensus().status();
-        let applied = self.consensus().store().applied();
-        let counts = self.state().counts();
-        let origin = origin_of(&self.state());
-        let leader = self.consensus().leader();
-        StatusResponse {
-            cluster_id: cluster_id.to_owned(),
-            node_id: self.consensus().node_id().0,
-            role: raft.role.name().into(),
-            term: raft.term,
-            leader_id: leader.as_ref().map_or(0, |(id, _)| id.0),
-            leader_client_address: leader.map_or(String::new(), |(_, member)| member.client_addr),
-            last_log_index: raft.last_log_index,
-            committed_index: raft.committed_index,
-            applied_index: applied.log_id.map_or(0, |id| id.index),
-            replicas: raft
-                .members
-                .into_iter()
-                .map(|(id, member, voter)| Replica {
-                    node_id: id.0,
-                    peer_address: member.peer_addr,
-                    client_address: member.client_addr,
-                    voter,
-                })
-                .collect(),
-            version: env!("CARGO_PKG_VERSION").into(),
-            // A leader that has just heard of its successor still serves for a moment, in the earlier term.
-            leading: self.node().serving_term() == Some(raft.term),
-            collections: counts.collections as u64,
-            segments: counts.segments as u64,
-            channels: counts.channels as u64,
-            data_nodes: (counts.nodes - counts.index_nodes) as u64,
-            index_nodes: counts.index_nodes as u64,
-            backup: self.backup().status(),
-            origin,
-            digest: hex(&applied.digest),
-            snapshot_index: raft.snapshot_index,
-            purged_index: raft.purged_index,
-            object_store: self
-                .settings()
-                .object_store
-                .without_credentials()
-                .map(|store| ObjectStore {
-                    url: store.url,
-                    endpoint: store.endpoint,
-                    region: store.region,
-                    allow_http: store.allow_http,
-                    store_id: self.state().store_id(),
-                }),
-            feature_level: self.state().feature_level(),
-            supported_feature_level: feature::SUPPORTED,
-            ..Default::default()
-        }
-    }
-
-    /// Raises the cluster's feature level. The caller knows that every member supports it.
-    ///
-    /// # Errors
-    /// This replica does not lead, or has no quorum.
-    pub async fn raise_feature_level(&self, level: u32) -> Result<()> {
-        if level <= self.state().feature_level() {
-            return Ok(());
-        }
-        let command = Command::RaiseFeatureLevel(pb::RaiseFeatureLevel { level });
-        self.scope()?.propose_fenced(command).await?;
-        tracing::info!(
-            level,
-            "feature level raised; replicas of older releases can no longer join"
-        );
-        Ok(())
-    }
-
     /// Segments by id, a page at a time. Filters apply before the page is cut. A page that gets too long ends earlier.
     ///
     /// # Errors
@@ -147,10 +47,11 @@ impl Coordinator {
     pub async fn list_segments(
         &self,
         request: ListSegmentsRequest,
+        consistency: Consistency,
     ) -> Result<ListSegmentsResponse> {
         check_id_count(request.segment_ids.len())?;
-        let notes = self.notes()?;
-        self.barrier().await?;
+        let notes = self.notes(consistency)?;
+        self.node.barrier(consistency).await?;
         let limit = match request.limit {
             0 => PAGE,
             limit => (limit as usize).min(PAGE_MAX),
@@ -247,11 +148,12 @@ impl Coordinator {
     pub async fn list_channels(
         &self,
         request: ListChannelsRequest,
+        consistency: Consistency,
     ) -> Result<ListChannelsResponse> {
-        let notes = self.notes()?;
+        let notes = self.notes(consistency)?;
         let listing = Listing::new(request.limit, IN_PAGES);
         let (rows, stay): (Vec<Arc<model::Channel>>, _) = {
-            let state = self.read().await?;
+            let state = self.node.read(consistency).await?;
             let is_wanted = |row: &&Arc<model::Channel>| {
                 (request.collection_id == 0 || row.collection.0 == request.collection_id)
                     && (request.name.is_empty() || *row.name == *request.name)
@@ -289,13 +191,20 @@ impl Coordinator {
     ///
     /// # Errors
     /// This replica does not lead.
-    pub async fn list_nodes(&self, request: ListNodesRequest) -> Result<ListNodesResponse> {
-        let notes = self.notes()?;
-        let state = self.read().await?;
+    pub async fn list_nodes(
+        &self,
+        request: ListNodesRequest,
+        consistency: Consistency,
+    ) -> Result<ListNodesResponse> {
+        let notes = self.notes(consistency)?;
+        let state = self.node.read(consistency).await?;
         let (leases, unreachable) = notes.nodes()?;
         // A stale answer has no leases: its data nodes count as silent for as long as it is old.
         let lease_clock = self.consensus().store().machine().lease_clock();
-        let unheard = staleness().map_or(Duration::ZERO, |stale| stale.age);
+        let unheard = match consistency {
+            Consistency::Stale(stale) => stale.age,
+            _ => Duration::ZERO,
+        };
         let mut channels: HashMap<DataNodeId, u32> = HashMap::new();
         for node in state.channels().filter_map(|channel| channel.node()) {
             *channels.entry(node).or_default() += 1;
@@ -308,7 +217,7 @@ impl Coordinator {
         for holder in held {
             *jobs.entry(holder.node).or_default() += 1;
         }
-        let times = self.node().wall_times(&state)?;
+        let times = self.node.wall_times(&state, consistency)?;
         let mut listing = Listing::new(request.limit, IN_PAGES);
         let wanted = state.nodes().filter(|node| node.id.0 > request.after_id);
         for node in listing.choose(wanted) {
@@ -330,7 +239,7 @@ impl Coordinator {
                 server_id: server_id(node),
                 heartbeat_age_ms: {
                     let age = lease.map_or(unheard, |lease| lease_clock.since(lease.renewed));
-                    u64::try_from(age.as_millis()).unwrap_or(u64::MAX)
+                    millis(age)
                 },
                 buffered_rows: lease.map_or(0, |lease| lease.buffered_rows),
                 buffered_bytes: lease.map_or(0, |lease| lease.buffered_bytes),
@@ -345,60 +254,5 @@ impl Coordinator {
         }
         let (nodes, more) = listing.end();
         Ok(ListNodesResponse { nodes, more })
-    }
-
-    /// Puts a marker into the log at which every replica hashes its whole state.
-    ///
-    /// # Errors
-    /// This replica does not lead, or has no quorum.
-    pub async fn mark_check(&self) -> Result<MarkCheckResponse> {
-        let index = self.propose_check(pb::MarkCheck::default()).await?;
-        Ok(MarkCheckResponse { index })
-    }
-
-    /// Proposes such a marker, which says how to hash, and returns its index.
-    pub(crate) async fn propose_check(&self, marker: pb::MarkCheck) -> Result<u64> {
-        let scope = self.scope()?;
-        let command = Command::MarkCheck(marker);
-        let entry = encode_entry(vec![unfenced(scope.clock.stamp(), command)]);
-        let timeout = self.settings().policy.propose_timeout;
-        Ok(self.consensus().propose(entry, timeout).await?.index)
-    }
-
-    /// This replica's hashes at a marked index.
-    ///
-    /// # Errors
-    /// They do not come in time: the index was not marked, or this replica is behind. Or the check gave way to later ones.
-    pub async fn get_check(&self, request: GetCheckRequest) -> Result<GetCheckResponse> {
-        let timeout_ms = match request.timeout_ms {
-            0 => CHECK_TIMEOUT_MS,
-            ms => ms,
-        };
-        let machine = self.consensus().store().machine();
-        let timeout = Duration::from_millis(u64::from(timeout_ms));
-        let result = machine
-            .checks()
-            .wait(request.index, timeout)
-            .await
-            .ok_or_else(|| {
-                CoordError::NotReady(format!(
-                    "no check at index {} within {timeout_ms} ms; this replica's applied index: {}",
-                    request.index,
-                    machine.applied_index()
-                ))
-            })?;
-        let state = match &result.state {
-            Ok(state) => state,
-            Err(why @ CheckError::Skipped) => return Err(CoordError::Overloaded(why.to_string())),
-            Err(CheckError::Unreadable(why)) => return Err(CoordError::Internal(why.clone())),
-        };
-        Ok(GetCheckResponse {
-            index: result.index,
-            digest: hex(&result.digest),
-            state_hash: hex(&state.hash),
-            rows: state.rows,
-            violations: result.violations.clone(),
-            tables: state.tables.iter().map(table_hash).collect(),
-        })
     }
 }

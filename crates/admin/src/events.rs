@@ -4,13 +4,13 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
-use quorate_meta::command::{Command, CommandOutcome, fenced};
+use quorate_leadership::Consistency;
+use quorate_leadership::{ApiError, Result};
 use quorate_meta::model::EventKind;
 use quorate_meta::{State, Ts, pb};
 use quorate_rpc::proto::quorate::admin::{Event, ListEventsRequest, ListEventsResponse};
 
-use crate::coordinator::Coordinator;
-use crate::error::{CoordError, Result};
+use crate::admin::Admin;
 
 /// Events in a page, unless the request says how many.
 const PAGE: usize = 100;
@@ -26,7 +26,7 @@ fn kinds_of(names: &[String]) -> Result<BTreeSet<EventKind>> {
         let mut all = EventKind::ALL.into_iter();
         all.find(|kind| kind.name() == name).ok_or_else(|| {
             let known: Vec<&str> = EventKind::ALL.map(EventKind::name).into();
-            CoordError::Invalid(format!(
+            ApiError::Invalid(format!(
                 "unknown event kind {name:?}; valid kinds: {}",
                 known.join(", ")
             ))
@@ -54,7 +54,7 @@ fn select(
     wanted
 }
 
-impl Coordinator {
+impl Admin {
     /// What happened, the newest first, a page at a time. Only `for_operators` it says who did something, and what
     /// operators did.
     ///
@@ -64,6 +64,7 @@ impl Coordinator {
         &self,
         request: ListEventsRequest,
         for_operators: bool,
+        consistency: Consistency,
     ) -> Result<ListEventsResponse> {
         let limit = match request.limit {
             0 => PAGE,
@@ -74,8 +75,8 @@ impl Coordinator {
             kinds.remove(&EventKind::Action);
         }
         let (mut wanted, next, times) = {
-            let state = self.read().await?;
-            let times = self.node().wall_times(&state)?;
+            let state = self.node.read(consistency).await?;
+            let times = self.node.wall_times(&state, consistency)?;
             let since = times.ago(request.since_seconds);
             let wanted = select(&state, &kinds, &request, |at| times.at(at) >= since);
             (wanted, state.next_event(), times)
@@ -121,38 +122,6 @@ impl Coordinator {
             more,
             next,
         })
-    }
-
-    /// Records the members' names and etcd URLs, also while disks are nearly full.
-    ///
-    /// # Errors
-    /// This replica does not lead, or has no quorum, or the feature level is too low.
-    pub async fn publish_members(&self, members: pb::MembersRow) -> Result<()> {
-        let members = Some(members);
-        let command = Command::PublishMembers(pb::PublishMembers { members });
-        self.scope()?
-            .propose_fenced_essential(command)
-            .await
-            .map(drop)
-    }
-
-    /// Records what this leader sees of the replicas. Nothing is proposed if events have told all of it.
-    ///
-    /// # Errors
-    /// This replica does not lead, or has no quorum.
-    pub async fn note_replicas(&self, note: pb::NoteReplicas) -> Result<()> {
-        let scope = self.scope()?;
-        let command = Command::NoteReplicas(note);
-        let stamped = fenced(scope.term, scope.clock.stamp(), command);
-        // It is refused as long as not every replica knows events.
-        if matches!(
-            self.node().proposer().dry_run(&stamped)?,
-            CommandOutcome::Done(_)
-        ) {
-            // An alarm may be about full disks.
-            self.node().proposer().propose_essential(stamped).await?;
-        }
-        Ok(())
     }
 }
 

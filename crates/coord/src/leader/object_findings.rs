@@ -1,0 +1,95 @@
+//! The missing and truncated files that the leader has found.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use parking_lot::Mutex;
+use quorate_admin::alarm::Alarm;
+use quorate_meta::{SegmentId, State};
+use quorate_rpc::proto::quorate::admin::DamagedSegment;
+
+/// Most damaged segments that a leader remembers.
+const DAMAGED_MAX: usize = 10_000;
+
+/// What this leader has found.
+#[derive(Debug, Default)]
+pub(crate) struct ObjectFindings {
+    damaged: Mutex<BTreeMap<SegmentId, DamagedSegment>>,
+    /// Every segment was checked, and `damaged` had room for all findings.
+    is_complete: AtomicBool,
+    /// The previous leader had found damage, and this one has not checked every segment yet.
+    is_inherited: AtomicBool,
+}
+
+impl ObjectFindings {
+    /// The findings of a new leader. The state has its predecessor's alarms, but not the damaged segments.
+    pub fn inherited(state: &State) -> Self {
+        let mut alarms = state.noted_replicas().iter().flat_map(|note| &note.alarms);
+        Self {
+            is_inherited: alarms
+                .any(|it| it.name == Alarm::FilesMissing.name())
+                .into(),
+            ..Self::default()
+        }
+    }
+
+    /// Whether the damage that the previous leader found still has to be checked.
+    pub fn is_inherited(&self) -> bool {
+        self.is_inherited.load(Ordering::Relaxed)
+    }
+
+    /// What is wrong with a segment's files; empty if nothing is known.
+    pub fn problem(&self, segment: SegmentId) -> String {
+        self.damaged
+            .lock()
+            .get(&segment)
+            .map(|it| it.problem.clone())
+            .unwrap_or_default()
+    }
+
+    /// The damaged segments.
+    pub fn segments(&self) -> Vec<SegmentId> {
+        self.damaged.lock().keys().copied().collect()
+    }
+
+    /// Whether every segment was checked in this epoch.
+    pub fn is_complete(&self) -> bool {
+        self.is_complete.load(Ordering::Relaxed)
+    }
+
+    /// The text of the alarm.
+    pub fn alarm(&self) -> Option<String> {
+        let damaged = self.damaged.lock();
+        let Some(first) = damaged.values().next() else {
+            let text = "the previous leader found missing or truncated files, and this leader is checking them again";
+            return self.is_inherited().then(|| text.to_owned());
+        };
+        Some(format!(
+            "files of {} segment(s) are missing or truncated, so orphan deletion is suspended; segment {}: {}. \
+             `quorate check --objects` lists them",
+            damaged.len(),
+            first.segment_id,
+            first.problem
+        ))
+    }
+
+    pub fn replace(&self, checked: &[SegmentId], found: &[DamagedSegment]) {
+        let mut damaged = self.damaged.lock();
+        for id in checked {
+            damaged.remove(id);
+        }
+        for segment in found {
+            match damaged.len() < DAMAGED_MAX {
+                true => drop(damaged.insert(SegmentId(segment.segment_id), segment.clone())),
+                false => self.is_complete.store(false, Ordering::Relaxed),
+            }
+        }
+    }
+
+    /// Records that every segment has been checked.
+    pub fn end_full_check(&self) {
+        let has_room = self.damaged.lock().len() < DAMAGED_MAX;
+        self.is_complete.store(has_room, Ordering::Relaxed);
+        self.is_inherited.store(false, Ordering::Relaxed);
+    }
+}

@@ -1,0 +1,36 @@
+//! The consistency of a read. Every handler that a follower may run takes it as an argument.
+
+use quorate_rpc::Staleness;
+
+use crate::error::ApiError;
+
+/// How current the state must be that a read returns.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Consistency {
+    /// The read waits until a quorum confirms that this replica is the leader.
+    #[default]
+    Linearizable,
+    /// This follower has already applied everything that was acknowledged before the request, so it responds as the
+    /// leader would. A read that needs the leader's memory fails with `NotLeader`, and is then forwarded.
+    CaughtUp,
+    /// There is no leader, or the client asked for a stale read. The response omits what only the leader knows.
+    Stale(Staleness),
+}
+
+impl Consistency {
+    /// Whether the state may lack acknowledged writes.
+    pub fn is_stale(self) -> bool {
+        matches!(self, Self::Stale(_))
+    }
+
+    /// The error to send to the client. A stale read never reports "not found": the object may be new, and the client
+    /// would discard what it knows about it.
+    pub fn client_error(self, error: ApiError) -> ApiError {
+        match self {
+            Self::Stale(stale) if error.is_not_found() => {
+                ApiError::NotReady(format!("{error} {stale}"))
+            }
+            _ => error,
+        }
+    }
+}

@@ -1,0 +1,215 @@
+//! The authorization layer of the client and etcd ports. It runs before a request is forwarded or executed. An HTTP
+//! request that maps to a gRPC method arrives here as that method.
+
+use std::future::poll_fn;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use futures::StreamExt;
+use http::{HeaderMap, HeaderValue, StatusCode, header};
+use http_body_util::{BodyStream, StreamBody};
+use quorate_etcd::KeyBounds;
+use quorate_rpc::middleware::{Handling, HttpService, Middleware, defer, pass, take_ready};
+use quorate_rpc::refusal::{is_grpc, over_http};
+use quorate_rpc::status::not_applied;
+use quorate_rpc::{Call, end_with, headers};
+use tokio::time::MissedTickBehavior;
+use tonic::Status;
+use tonic::body::Body;
+use tower::Service;
+
+use super::gate::Gate;
+use super::{AccessError, Authorized, Credentials};
+use crate::metrics;
+
+/// How long to wait for an unknown token: it may be new, and the log brings it.
+const TOKEN_DELAY: Duration = Duration::from_millis(200);
+/// Time between two checks of the credentials of an idle long-running request.
+const RECHECK: Duration = Duration::from_millis(500);
+/// The headers that access depends on. Others are not kept while a request runs, because they may be large.
+const CHECKED_HEADERS: [&str; 4] = [
+    headers::AUTHORIZATION,
+    headers::FORWARDED,
+    headers::CALLER,
+    "content-type",
+];
+/// etcd's words for a token that does not count. When client libraries read them, they ask for another one by name and
+/// password.
+const INVALID_TOKEN: &str = "etcdserver: invalid auth token";
+
+/// The layer.
+#[derive(Clone)]
+pub(crate) struct GateLayer(pub(crate) Arc<Gate>);
+
+/// What access to a call depends on.
+#[derive(Clone)]
+struct Asked {
+    path: String,
+    extensions: http::Extensions,
+    headers: HeaderMap,
+}
+
+impl Asked {
+    fn of<B>(request: &http::Request<B>) -> Self {
+        let headers = request.headers().iter();
+        let headers = headers.filter(|(name, _)| CHECKED_HEADERS.contains(&name.as_str()));
+        Self {
+            path: request.uri().path().to_owned(),
+            extensions: request.extensions().clone(),
+            headers: headers
+                .map(|(name, value)| (name.clone(), value.clone()))
+                .collect(),
+        }
+    }
+
+    fn authorize(&self, gate: &Gate) -> Result<Authorized, AccessError> {
+        gate.authorize(&self.path, self)
+    }
+}
+
+impl Credentials for Asked {
+    fn with_credentials<T>(&self, check: impl FnOnce(&http::Extensions, &HeaderMap) -> T) -> T {
+        check(&self.extensions, &self.headers)
+    }
+}
+
+/// Notes at a call which keys its caller may use, where the method checks that.
+fn note<B>(request: &mut http::Request<B>, keys: Option<KeyBounds>) {
+    if let Some(keys) = keys {
+        request.extensions_mut().insert(keys);
+    }
+}
+
+quorate_rpc::impl_layer!(GateLayer);
+
+impl Middleware for GateLayer {
+    fn call<S: HttpService>(&self, inner: &mut S, mut request: http::Request<Body>) -> Handling<S> {
+        let path = request.uri().path();
+        let first = self.0.authorize(path, &request);
+        // Other calls are short, so their callers are checked only once.
+        let is_long = Call::to(path).is_open_ended();
+        let first = match first {
+            Ok(Authorized::Unchecked) => return pass(inner, request),
+            Ok(Authorized::Checked(keys)) if !is_long => {
+                note(&mut request, keys);
+                return pass(inner, request);
+            }
+            first => first,
+        };
+        let gate = self.0.clone();
+        let mut inner = take_ready(inner);
+        defer(async move {
+            let asked = Asked::of(&request);
+            let admitted = match first {
+                Err(AccessError::UnknownToken) => {
+                    tokio::time::sleep(TOKEN_DELAY).await;
+                    asked.authorize(&gate)
+                }
+                first => first,
+            };
+            let keys = match admitted {
+                Ok(admitted) => admitted.keys(),
+                Err(refusal) => return Ok(refuse(&refusal, &asked)),
+            };
+            note(&mut request, keys);
+            if !is_long {
+                return inner.call(request).await;
+            }
+            call_while_admitted(inner, request, Arc::new(Admission { gate, asked })).await
+        })
+    }
+}
+
+/// The credentials of a long-running request, to check them again.
+struct Admission {
+    gate: Arc<Gate>,
+    asked: Asked,
+}
+
+impl Admission {
+    fn check(&self) -> Result<(), Status> {
+        let admitted = self.asked.authorize(&self.gate);
+        let rejected = |refusal| Status::unauthenticated(text_of(&refusal, &self.asked.path));
+        admitted.map(drop).map_err(rejected)
+    }
+
+    /// Waits until the client would be rejected. It checks whenever it is polled, and at least every [`RECHECK`].
+    async fn revoked(self: Arc<Self>) -> Status {
+        let mut rechecks = tokio::time::interval(RECHECK);
+        rechecks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let check = |cx: &mut Context<'_>| {
+            while rechecks.poll_tick(cx).is_ready() {}
+            self.check().err().map_or(Poll::Pending, Poll::Ready)
+        };
+        poll_fn(check).await
+    }
+}
+
+/// Serves a long-running request until its client would be rejected: while it waits, and before each message in either
+/// direction.
+async fn call_while_admitted<S>(
+    mut inner: S,
+    mut request: http::Request<Body>,
+    admission: Arc<Admission>,
+) -> Result<http::Response<Body>, S::Error>
+where
+    S: Service<http::Request<Body>, Response = http::Response<Body>>,
+{
+    let call = Call::to(&admission.asked.path);
+    if call.sends_stream {
+        let admission = admission.clone();
+        let checked = move |frame| admission.check().and(frame);
+        request =
+            request.map(|body| Body::new(StreamBody::new(BodyStream::new(body).map(checked))));
+    }
+    let response = tokio::select! {
+        biased;
+        // A lock that was acquired must reach its holder.
+        response = inner.call(request) => response?,
+        status = admission.clone().revoked() => return Ok(status.into_http()),
+    };
+    Ok(match call.answers_stream {
+        true => response.map(|body| end_with(body, admission.revoked())),
+        false => response,
+    })
+}
+
+/// The text for a caller of the method at this path.
+fn text_of<'a>(refusal: &'a AccessError, path: &str) -> &'a str {
+    let is_etcds = Call::is_etcd_path(path);
+    match refusal {
+        AccessError::UnknownToken | AccessError::ExpiredToken(_) if is_etcds => INVALID_TOKEN,
+        refusal => refusal.text(),
+    }
+}
+
+/// Refuses in the caller's own protocol.
+fn refuse(refusal: &AccessError, asked: &Asked) -> http::Response<Body> {
+    let text = text_of(refusal, &asked.path);
+    let is_denied = matches!(refusal, AccessError::Denied(_));
+    let reason = if is_denied { "role" } else { "unknown" };
+    metrics::CLIENTS_REJECTED.with([reason]).increment(1);
+    tracing::debug!(path = asked.path, "rejected a request: {}", refusal.text());
+    if is_grpc(&asked.headers) {
+        let status = match refusal {
+            AccessError::Denied(_) => Status::permission_denied(text),
+            AccessError::Behind => Status::unavailable(text),
+            _ => Status::unauthenticated(text),
+        };
+        return not_applied(status).into_http();
+    }
+    let code = match refusal {
+        AccessError::Denied(_) => StatusCode::FORBIDDEN,
+        AccessError::Behind => StatusCode::SERVICE_UNAVAILABLE,
+        _ => StatusCode::UNAUTHORIZED,
+    };
+    let mut answer = over_http(code, text);
+    if code == StatusCode::UNAUTHORIZED {
+        let scheme = HeaderValue::from_static("Bearer");
+        answer
+            .headers_mut()
+            .insert(header::WWW_AUTHENTICATE, scheme);
+    }
+    answer
+}

@@ -1,0 +1,71 @@
+//! The tasks that every replica runs. Each has its own supervisor, so one that hangs on the disk does not block the
+//! others.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+
+use quorate_admin::alarm::Alarm;
+use quorate_runtime::tasks::run_restarting;
+use tokio_util::task::AbortOnDropHandle;
+
+use super::history::sampler;
+use super::{
+    Monitor, backup, data, disk_space, level, log, network, objects, peers, replica_events,
+    settings, space, steer,
+};
+use crate::membership::{attributes, existing_backup};
+use crate::replica::host::Host;
+use crate::replica::{Replica, lost_entries, resolved_peers};
+
+/// Samples the sizes of key prefixes in the background runtime, because it reads every key.
+async fn sample_key_usage(host: &Host, replica: &Replica) -> Infallible {
+    let etcd = replica.etcd().clone();
+    in_background(host, async move { etcd.sample_usage().await }).await
+}
+
+/// Runs a task in the background runtime, where it cannot delay Raft.
+async fn in_background(
+    host: &Host,
+    task: impl Future<Output = Infallible> + Send + 'static,
+) -> Infallible {
+    let Err(error) = AbortOnDropHandle::new(host.threads().background.spawn(task)).await;
+    match error.try_into_panic() {
+        Ok(panic) => std::panic::resume_unwind(panic),
+        // The runtime is shutting down.
+        Err(_) => std::future::pending().await,
+    }
+}
+
+/// Checks the member that this process is, or becomes, until it must go out of service. Returns why.
+pub(crate) async fn run(monitor: &Arc<Monitor>) -> String {
+    let (host, members) = (&monitor.host, &monitor.membership);
+    let replica = tokio::select! {
+        // A member, above all that of a drill, does not look at the target.
+        biased;
+        replica = host.wait_replica() => replica,
+        never = existing_backup::watch(host) => match never {},
+    };
+    host.alarms().set(Alarm::BackupFound, None);
+    let directory = host.data_dir().path();
+    let never = |never: Infallible| match never {};
+    tokio::select! {
+        it = run_restarting("disk-room", || disk_space::watch(host, replica)) => never(it),
+        it = run_restarting("peers-health", || peers::watch(replica)) => never(it),
+        it = run_restarting("disk-duty", || steer::watch(monitor, replica)) => never(it),
+        it = run_restarting("network", || network::watch(host, replica)) => never(it),
+        it = run_restarting("member-attributes", || attributes::publish(members, replica)) => never(it),
+        it = run_restarting("resolved-peers", || resolved_peers::keep_current(directory, replica.links())) => never(it),
+        it = run_restarting("disk-space", || space::watch(monitor, replica)) => never(it),
+        it = run_restarting("log-size", || log::watch(host, replica)) => never(it),
+        it = run_restarting("feature-level", || level::watch(members, replica)) => never(it),
+        it = run_restarting("backup", || in_background(host, backup::watch(monitor.clone(), replica.clone()))) => never(it),
+        it = run_restarting("object-store", || objects::watch(host, replica)) => never(it),
+        it = run_restarting("replica-events", || replica_events::watch(host, replica)) => never(it),
+        it = run_restarting("history", || sampler::watch(monitor, replica)) => never(it),
+        it = run_restarting("settings-compare", || settings::watch(host, replica)) => never(it),
+        it = run_restarting("key-usage", || sample_key_usage(host, replica)) => never(it),
+        reason = run_restarting("promises", || lost_entries::wait_lost_entries(host, replica)) => reason,
+        reason = run_restarting("state-compare", || data::wait_diverged(host, replica)) => reason,
+        reason = run_restarting("data-verify", || data::wait_corrupt(host, replica)) => reason,
+    }
+}

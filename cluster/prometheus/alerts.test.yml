@@ -29,6 +29,11 @@ tests:
       - {series: 'milvus_datacoord_flush_latency_bucket{instance="a", le="+Inf"}', values: '0+10x900'}
       - {series: 'milvus_datacoord_raft_propose_latency_ms_bucket{instance="a", le="10"}', values: '0+900x900'}
       - {series: 'milvus_datacoord_raft_propose_latency_ms_bucket{instance="a", le="+Inf"}', values: '0+900x900'}
+      - {series: 'quorate_requests_total{instance="a", method="KV/Put", code="OK"}', values: '0+600x900'}
+      - {series: 'quorate_requests_total{instance="a", method="KV/Put", code="Unavailable"}', values: '0+6x900'}
+      - {series: 'quorate_requests_total{instance="a", method="KV/Put", code="PermissionDenied"}', values: '0+600x900'}
+      - {series: 'quorate_request_seconds_bucket{instance="a", method="KV/Put", le="0.01"}', values: '0+600x900'}
+      - {series: 'quorate_request_seconds_bucket{instance="a", method="KV/Put", le="+Inf"}', values: '0+600x900'}
     promql_expr_test:
       - {expr: ALERTS, eval_time: 15h}
 
@@ -140,3 +145,20 @@ tests:
           - {labels: '{alertname="QuorateIndexBuildFailed"}', value: 1}
           - {labels: '{alertname="QuorateFlushesSlow"}', value: 1}
           - {labels: '{alertname="QuorateLogSlow"}', value: 1}
+
+  - name: Requests that fail or are slow
+    interval: 1m
+    input_series:
+      - {series: 'quorate_has_leader{instance="a"}', values: '1x60'}
+      - {series: 'quorate_requests_total{instance="a", method="KV/Txn", code="OK"}', values: '0+600x60'}
+      - {series: 'quorate_requests_total{instance="a", method="KV/Txn", code="Unavailable"}', values: '0+60x60'}
+      - {series: 'quorate_requests_total{instance="a", method="KV/Range", code="OK"}', values: '0+60000x60'}
+      - {series: 'quorate_request_seconds_bucket{instance="a", method="KV/Range", le="0.5"}', values: '0x60'}
+      - {series: 'quorate_request_seconds_bucket{instance="a", method="KV/Range", le="1"}', values: '0+600x60'}
+      - {series: 'quorate_request_seconds_bucket{instance="a", method="KV/Range", le="+Inf"}', values: '0+600x60'}
+    promql_expr_test:
+      - expr: count by (alertname, method) (ALERTS{alertstate="firing"})
+        eval_time: 30m
+        exp_samples:
+          - {labels: '{alertname="QuorateRequestsFail", method="KV/Txn"}', value: 1}
+          - {labels: '{alertname="QuorateEtcdRequestsSlow", method="KV/Range"}', value: 1}

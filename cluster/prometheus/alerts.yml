@@ -44,6 +44,18 @@ groups:
           summary: Alarm {{ $labels.alarm }} is active{{ with $labels.cluster }} in cluster {{ . }}{{ end }}
           description: "`quorate status` shows the details. See docs/troubleshooting.md."
 
+      - alert: QuorateRequestsFail
+        # Other codes, such as NotFound and PermissionDenied, are caused by the client.
+        expr: >-
+          sum by (cluster, method) (rate(quorate_requests_total{code=~"Unknown|DeadlineExceeded|ResourceExhausted|Internal|Unavailable|DataLoss"}[5m]))
+          / sum by (cluster, method) (rate(quorate_requests_total[5m])) > 0.05
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: '{{ $value | humanizePercentage }} of the {{ $labels.method }} requests fail{{ with $labels.cluster }} in cluster {{ . }}{{ end }}'
+          description: quorate_requests_total shows the status codes and the replicas. Run `quorate status`.
+
       - alert: QuorateTaskPanicked
         expr: sum by (cluster, instance, task) (increase(quorate_task_panics_total[1h])) > 0
         labels:
@@ -146,6 +158,15 @@ groups:
         annotations:
           summary: P99 Raft proposal latency{{ with $labels.cluster }} in cluster {{ . }}{{ end }} is {{ $value }} ms
           description: Compare quorate_raft_log_witness_seconds across the replicas; it measures disk sync latency.
+
+      - alert: QuorateEtcdRequestsSlow
+        expr: histogram_quantile(0.99, sum by (cluster, method, le) (rate(quorate_request_seconds_bucket{method=~"KV/(Range|Put|DeleteRange|Txn)"}[5m]))) > 0.5
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: P99 latency of {{ $labels.method }}{{ with $labels.cluster }} in cluster {{ . }}{{ end }} is {{ $value | humanizeDuration }}
+          description: Check quorate_queue_delay_seconds for a lack of CPU, and quorate_raft_log_witness_seconds for a slow disk.
 
       - alert: QuorateLeaderMoves
         expr: sum by (cluster) (increase(milvus_datacoord_leader_ready_seconds_count[1h])) > 3

@@ -8,7 +8,7 @@ use quorate_rpc::Role;
 use quorate_rpc::proto::etcd as api;
 use quorate_rpc::proto::quorate::peer::relay_client::RelayClient;
 use quorate_rpc::proto::quorate::peer::{ForwardedCall, ForwardedCalls, ForwardedHeader};
-use quorate_tests::cluster::{Cluster, Options, until};
+use quorate_tests::cluster::{Cluster, Options, curl, until};
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Request, Status};
 
@@ -210,5 +210,69 @@ async fn all_three_paths_admit_the_same_requests() {
     switch_on(&mut cluster).await;
     for (token, key, code) in cases {
         leader.expect(&reader, token, key, code).await;
+    }
+}
+
+/// Puts that succeeded, puts that failed with NotFound, and puts with a recorded latency, on each replica.
+async fn put_metrics(cluster: &Cluster) -> Vec<[u64; 3]> {
+    let mut replicas = Vec::new();
+    for index in 0..cluster.size() {
+        let text = cluster.http(index, "/metrics").await.unwrap();
+        let series = [
+            r#"quorate_requests_total{method="KV/Put",code="OK"} "#,
+            r#"quorate_requests_total{method="KV/Put",code="NotFound"} "#,
+            r#"quorate_request_seconds_count{method="KV/Put"} "#,
+        ];
+        replicas.push(series.map(|series| {
+            let value = text.lines().find_map(|line| line.strip_prefix(series));
+            value.map_or(0, |value| value.parse().unwrap())
+        }));
+    }
+    replicas
+}
+
+#[tokio::test]
+async fn each_path_counts_a_request_once_on_the_replica_that_received_it() {
+    let cluster = Cluster::start(Options::new(3, 0).patient()).await;
+    let mut expected = vec![[0; 3]; 3];
+    // A follower forwards each of these requests, so this covers the leader's path for forwarded requests too.
+    for index in [cluster.leader().await, cluster.follower().await] {
+        let address = cluster.etcd_endpoints()[index].to_string();
+        let endpoint = Endpoint::from_shared(format!("http://{address}")).unwrap();
+        let mut kv = KvClient::new(endpoint.connect_lazy());
+        let read = api::RangeRequest {
+            key: "key".into(),
+            ..Default::default()
+        };
+        until("the port serves", async || {
+            kv.clone().range(read.clone()).await.ok()
+        })
+        .await;
+        for is_fast in [true, false] {
+            for (lease, code, column) in [(0, Code::Ok, 0), (404, Code::NotFound, 1)] {
+                let mut request = Request::new(api::PutRequest {
+                    key: "key".into(),
+                    lease,
+                    ..Default::default()
+                });
+                if !is_fast {
+                    request.metadata_mut().insert("x-unknown", 1.into());
+                }
+                let response = kv.put(request).await;
+                assert_eq!(
+                    response.map_or_else(|status| status.code(), |_| Code::Ok),
+                    code
+                );
+                expected[index][column] += 1;
+                expected[index][2] += 1;
+                assert_eq!(put_metrics(&cluster).await, expected, "fast: {is_fast}");
+            }
+        }
+        let json = r#"{"key": "a2V5"}"#;
+        let (status, _) = curl(address.parse().unwrap(), "POST /v3/kv/put", json).await;
+        assert_eq!(status, 200);
+        expected[index][0] += 1;
+        expected[index][2] += 1;
+        assert_eq!(put_metrics(&cluster).await, expected, "JSON");
     }
 }

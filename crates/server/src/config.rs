@@ -49,7 +49,7 @@ pub use running::{Changed, Running, Source};
 pub use source::{Loaded, Override, Setting, Unused, load, read};
 pub use variables::{is_stand_in, variable};
 
-/// A request is written into the log as a whole, and its history is kept.
+/// Upper bound of `quorate.etcd.requestBytesMax`: a request becomes one Raft log entry, and stays in the MVCC history.
 const ETCD_REQUEST_BYTES_MAX: u64 = 8 << 20;
 
 /// The settings of one replica, validated.
@@ -57,39 +57,38 @@ const ETCD_REQUEST_BYTES_MAX: u64 = 8 << 20;
 pub struct Config {
     /// This replica's name in etcd's member list; if empty, one is derived from its ID.
     pub name: String,
-    /// The cluster that empty replicas form by themselves.
+    /// The cluster that replicas with empty data directories form automatically.
     pub initial_cluster: InitialCluster,
     /// Directory for the Raft log, state and snapshots.
     pub data_dir: PathBuf,
-    /// Where clients connect: gRPC and HTTP together.
+    /// Listen address of the client port, which serves gRPC and HTTP.
     pub listen_client: SocketAddr,
-    /// Where other replicas connect.
+    /// Listen address of the peer port.
     pub listen_peer: SocketAddr,
     /// Listen address for health checks and metrics.
     pub listen_health: SocketAddr,
-    /// Listen addresses for the etcd API; none disables it.
+    /// Listen addresses for the etcd API; if empty, the etcd port is disabled.
     pub listen_etcd: Vec<SocketAddr>,
-    /// The etcd port has neither TLS nor roles.
+    /// Whether the etcd port is exempt from TLS and access control.
     pub etcd_insecure: bool,
-    /// The etcd port also serves the API of the client port.
+    /// Whether the etcd port also serves the API of the client port.
     pub etcd_client_api: bool,
-    /// Listen address for Milvus's components, without TLS and roles; `None`: they use the client port.
+    /// Listen address for Milvus's components, without TLS or access control. If `None`, they use the client port.
     pub listen_datacoord: Option<SocketAddr>,
     /// `host:port` advertised to clients; if empty, the listen address.
     pub advertise_client: String,
     /// `host:port` advertised to other replicas; if empty, the listen address.
     pub advertise_peer: String,
-    /// This replica's certificate for other replicas, and the CA that signs theirs.
+    /// The certificate that this replica presents to its peers, and the CA that signs theirs.
     pub peer_tls: TlsFiles,
-    /// Common names of the replicas' certificates, or `*`; if empty, the certificates must have the name of replicas.
+    /// Allowed common names of peer certificates, or `*`. If empty, they must be issued for `peer.quorate`.
     pub peer_common_names: Vec<String>,
-    /// Replicas talk to each other without TLS.
+    /// Whether TLS between replicas is disabled.
     pub peer_insecure: bool,
     /// TLS for the client port; disabled if empty. With a CA, clients must present a certificate or, if access control
     /// is enabled, a token.
     pub client_tls: TlsFiles,
-    /// A CA by which this replica verifies the client ports of other replicas, besides those of `client_tls` and
-    /// `peer_tls`.
+    /// A CA for verifying other replicas' client ports, in addition to the CAs of `client_tls` and `peer_tls`.
     pub client_server_ca: Option<PathBuf>,
     /// Access control.
     pub access: AccessConfig,
@@ -101,17 +100,17 @@ pub struct Config {
     pub raft: RaftConfig,
     /// Limits and checks of this replica's disk.
     pub disk: DiskConfig,
-    /// Limits on proposals, and the windows of timestamps and IDs.
+    /// Limits on proposals, and the allocation windows for timestamps and IDs.
     pub leadership: LeadershipSettings,
     /// How long the request token of an annotation write is kept.
     pub request_token_ttl: Duration,
-    /// Segments, flush and channels.
+    /// The DataCoord's policy for segments, flushes and channels.
     pub policy: LeaderPolicy,
-    /// Where the data nodes' files are, for garbage collection.
+    /// The object store that holds the data nodes' files, for garbage collection.
     pub object_store: ObjectStoreConfig,
     /// Backup snapshots, and snapshot transfers to other replicas.
     pub snapshot: SnapshotConfig,
-    /// The etcd keyspace.
+    /// Settings of the etcd server.
     pub etcd: EtcdSettings,
     /// Settings for acting as Milvus's DataCoord.
     pub milvus: MilvusConfig,
@@ -127,7 +126,7 @@ impl Default for Config {
             listen_client: at(13333),
             listen_peer: at(13334),
             listen_health: at(9091),
-            // An upgrade opens no port that nobody has asked for.
+            // Disabled by default, so that an upgrade does not open a new port.
             listen_etcd: Vec::new(),
             etcd_insecure: false,
             etcd_client_api: false,
@@ -235,7 +234,7 @@ impl Config {
         Err(ConfigError::Inconsistent(problem.to_owned()))
     }
 
-    /// Whether a port is exempt from TLS and roles.
+    /// Whether any port is exempt from TLS and access control.
     pub(crate) fn has_open_port(&self) -> bool {
         self.etcd_insecure || self.listen_datacoord.is_some()
     }
@@ -265,7 +264,7 @@ impl Config {
         )))
     }
 
-    /// The problem if no data folder is set: a replica does not start without one.
+    /// Returns an error message if no data directory is set.
     pub(crate) fn missing_directory(&self) -> Option<&'static str> {
         let is_missing = self.data_dir.as_os_str().is_empty();
         is_missing.then_some(
@@ -273,7 +272,7 @@ impl Config {
         )
     }
 
-    /// The settings that the coordinator uses.
+    /// The settings that the DataCoord uses.
     pub fn coordinator(&self) -> Settings {
         let mut policy = self.policy.clone();
         let mode = self.milvus.mode();
@@ -303,7 +302,7 @@ impl Config {
         }
     }
 
-    /// The settings that the backup uses.
+    /// The settings that the backup subsystem uses.
     pub fn backup(&self) -> BackupSettings {
         let file_retention = Duration::from_millis(self.policy.plan.gc.drop_tolerance_ms);
         BackupSettings {
@@ -313,7 +312,7 @@ impl Config {
         }
     }
 
-    /// A directory or bucket that is reached with the object store's S3 settings.
+    /// The configuration for the directory or bucket at `url`, with the object store's S3 settings.
     pub fn store_at(&self, url: &str) -> ObjectStoreConfig {
         ObjectStoreConfig {
             url: url.to_owned(),
@@ -321,10 +320,10 @@ impl Config {
         }
     }
 
-    /// The problem if the backup would be lost together with the data directory.
+    /// Returns a warning if the backup target is inside the data directory, and would be lost with it.
     pub fn target_in_data_dir(&self) -> Option<String> {
         let target = self.backup().store.folder()?;
-        // Neither has to exist yet.
+        // The paths may not exist yet, so resolve the longest ancestor that does.
         let real = |path: &std::path::Path| {
             let path = std::path::absolute(path).ok()?;
             let resolved = |known: &std::path::Path| {
@@ -367,13 +366,13 @@ impl Config {
                      can reach this replica"
                 )
             })
-            .chain(self.retention_doubt())
+            .chain(self.retention_warning())
             .chain(self.target_in_data_dir())
             .collect()
     }
 
-    /// Scheduled snapshots that outlive the files which they name.
-    fn retention_doubt(&self) -> Option<String> {
+    /// Returns a warning if scheduled snapshots outlive the segment files that they refer to.
+    fn retention_warning(&self) -> Option<String> {
         let older = u32::try_from(self.snapshot.keep.saturating_sub(1)).unwrap_or(u32::MAX);
         let kept_ms = u64::try_from(self.snapshot.interval()?.saturating_mul(older).as_millis())
             .unwrap_or(u64::MAX);
@@ -409,13 +408,13 @@ impl Config {
         Some(format!("{host}:{}", listen.port()))
     }
 
-    /// The URL of an etcd port at this address, if it uses TLS like this replica's.
+    /// The URL of the etcd port at `address`, assuming that it uses the same scheme as this replica's.
     pub(crate) fn etcd_url(&self, address: &str) -> String {
         let scheme = if self.etcd_has_tls() { "https" } else { "http" };
         format!("{scheme}://{address}")
     }
 
-    /// What this replica publishes about itself.
+    /// The name and addresses that this replica publishes to the cluster.
     pub(crate) fn attributes(&self) -> MemberAttributes {
         let is_known = !self.advertise_client.is_empty()
             || !(self.listen_client.ip().is_unspecified() || self.listen_client.port() == 0);
@@ -438,8 +437,7 @@ fn advertised(given: &str, listen: SocketAddr) -> String {
     if !given.is_empty() {
         given.to_owned()
     } else if listen.ip().is_unspecified() {
-        // Nothing better is known; right on one machine, wrong in a cluster, so the docs say to
-        // set it.
+        // This fallback works only on a single machine; a cluster must set the advertised address.
         format!("127.0.0.1:{}", listen.port())
     } else {
         listen.to_string()

@@ -15,14 +15,14 @@ use flate2::Compression;
 use flate2::write::GzEncoder;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Response, StatusCode, header};
 
-/// What the page may do besides showing itself. More places that it may call can follow.
+/// The Content-Security-Policy. `connect-src` comes last, so that `allow_calls` can append origins.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src data:; form-action 'self'; \
                       base-uri 'none'; frame-ancestors 'none'; connect-src 'self'";
 const PAGE: &str = "/";
-/// Not a path that can be asked for.
+/// The lookup key of the page that `quorate console` serves. It cannot be requested directly.
 const PAGE_OF_COMMAND: &str = "";
 const HTML: &str = include_str!("console/page.html");
-/// The modules of the script. Each stands behind those that it needs while it begins.
+/// The script's modules. Each comes after the modules that it uses while loading.
 const MODULES: [&str; 17] = [
     include_str!("console/dom.js"),
     include_str!("console/format.js"),
@@ -71,84 +71,87 @@ static FILES: LazyLock<[ConsoleFile; 4]> = LazyLock::new(|| {
     ]
 });
 
-/// A file of the console.
 struct ConsoleFile {
     path: &'static str,
-    kind: &'static str,
+    content_type: &'static str,
     plain: Bytes,
-    packed: Option<Bytes>,
-    /// Changes with the contents.
+    compressed: Option<Bytes>,
+    /// The ETag, a hash of the contents.
     tag: String,
 }
 
 impl ConsoleFile {
-    fn new(path: &'static str, kind: &'static str, text: &str) -> Self {
+    fn new(path: &'static str, content_type: &'static str, text: &str) -> Self {
         let mut hasher = DefaultHasher::new();
         text.hash(&mut hasher);
         Self {
             path,
-            kind,
+            content_type,
             plain: Bytes::copy_from_slice(text.as_bytes()),
-            packed: pack(text).ok().map(Bytes::from),
+            compressed: gzip(text).ok().map(Bytes::from),
             tag: format!("\"{:016x}\"", hasher.finish()),
         }
     }
 
-    /// The answer to a browser. It asks again each time whether the file has changed, and so has the new one at once
+    /// Builds the response for this file. Browsers must revalidate on every load, so they get the new file immediately
     /// after an upgrade.
-    fn answer(&self, headers: &HeaderMap) -> Response<Bytes> {
+    fn response(&self, headers: &HeaderMap) -> Response<Bytes> {
         let accepts = |name: HeaderName, what: &str| {
             let given = headers.get_all(name).iter();
             let mut texts = given.filter_map(|value| value.to_str().ok());
             texts.any(|text| text.contains(what))
         };
-        let is_known = accepts(header::IF_NONE_MATCH, &self.tag);
-        let packed = self.packed.clone();
-        let packed = packed.filter(|_| !is_known && accepts(header::ACCEPT_ENCODING, "gzip"));
-        let is_packed = packed.is_some();
-        let mut answer = Response::new(match packed {
-            _ if is_known => Bytes::new(),
-            Some(packed) => packed,
+        let is_cached = accepts(header::IF_NONE_MATCH, &self.tag);
+        let compressed = self.compressed.clone();
+        let compressed =
+            compressed.filter(|_| !is_cached && accepts(header::ACCEPT_ENCODING, "gzip"));
+        let is_compressed = compressed.is_some();
+        let mut response = Response::new(match compressed {
+            _ if is_cached => Bytes::new(),
+            Some(compressed) => compressed,
             None => self.plain.clone(),
         });
-        let told = answer.headers_mut();
-        if is_packed {
-            told.insert(header::CONTENT_ENCODING, HeaderValue::from_static("gzip"));
+        let response_headers = response.headers_mut();
+        if is_compressed {
+            response_headers.insert(header::CONTENT_ENCODING, HeaderValue::from_static("gzip"));
         }
-        told.insert(header::CONTENT_TYPE, HeaderValue::from_static(self.kind));
-        told.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-cache"));
-        let differs_by = HeaderValue::from_static("accept, accept-encoding");
-        told.insert(header::VARY, differs_by);
+        response_headers.insert(
+            header::CONTENT_TYPE,
+            HeaderValue::from_static(self.content_type),
+        );
+        response_headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-cache"));
+        let vary = HeaderValue::from_static("accept, accept-encoding");
+        response_headers.insert(header::VARY, vary);
         if let Ok(tag) = HeaderValue::from_str(&self.tag) {
-            told.insert(header::ETAG, tag);
+            response_headers.insert(header::ETAG, tag);
         }
-        if is_known {
-            *answer.status_mut() = StatusCode::NOT_MODIFIED;
+        if is_cached {
+            *response.status_mut() = StatusCode::NOT_MODIFIED;
         }
-        answer
+        response
     }
 }
 
-fn pack(text: &str) -> std::io::Result<Vec<u8>> {
-    let mut packer = GzEncoder::new(Vec::new(), Compression::best());
-    packer.write_all(text.as_bytes())?;
-    packer.finish()
+fn gzip(text: &str) -> std::io::Result<Vec<u8>> {
+    let mut encoder = GzEncoder::new(Vec::new(), Compression::best());
+    encoder.write_all(text.as_bytes())?;
+    encoder.finish()
 }
 
-/// One script of several modules, without their imports, exports, indentation and comments. No name may stand at the
-/// top of two modules.
+/// Concatenates modules into one script, without imports, exports, indentation and comments. Top-level names must be
+/// unique across modules.
 fn joined(modules: &[&str]) -> String {
     let lines = modules.iter().flat_map(|module| module.lines());
     let lines = lines.map(str::trim).filter(|line| {
-        let left_out = ["import ", "//", "/*", "*"];
-        !line.is_empty() && !left_out.iter().any(|begin| line.starts_with(begin))
+        let skipped = ["import ", "//", "/*", "*"];
+        !line.is_empty() && !skipped.iter().any(|prefix| line.starts_with(prefix))
     });
     let lines = lines.map(|line| line.strip_prefix("export ").unwrap_or(line));
     lines.flat_map(|line| [line, "\n"]).collect()
 }
 
-/// The file of the console that a request is for, if it is for one. `/` is the console only for browsers: programs get
-/// 404 there.
+/// Returns the response if the request is for a console file. `/` matches only if the request accepts HTML, so clients
+/// other than browsers get 404 there.
 pub fn answer(
     sender: Sender,
     method: &Method,
@@ -167,29 +170,29 @@ pub fn answer(
     if !matches!(*method, Method::GET | Method::HEAD) {
         return None;
     }
-    let mut answer = file.answer(headers);
-    let told = answer.headers_mut();
+    let mut response = file.response(headers);
+    let response_headers = response.headers_mut();
     for (name, value) in [
         (header::CONTENT_SECURITY_POLICY, POLICY),
         (header::REFERRER_POLICY, "no-referrer"),
         (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
     ] {
-        told.insert(name, HeaderValue::from_static(value));
+        response_headers.insert(name, HeaderValue::from_static(value));
     }
     if *method == Method::HEAD {
-        *answer.body_mut() = Bytes::new();
+        *response.body_mut() = Bytes::new();
     }
-    Some(answer)
+    Some(response)
 }
 
-/// Lets a page call these places, too.
-pub(crate) fn allow_calls(answer: &mut Response<Bytes>, places: &[String]) {
-    if places.is_empty() {
+/// Extends the response's Content-Security-Policy, so that the page may also send requests to `origins`.
+pub(crate) fn allow_calls(response: &mut Response<Bytes>, origins: &[String]) {
+    if origins.is_empty() {
         return;
     }
-    if let Ok(policy) = HeaderValue::try_from(format!("{POLICY} {}", places.join(" "))) {
-        let told = answer.headers_mut();
-        told.insert(header::CONTENT_SECURITY_POLICY, policy);
+    if let Ok(policy) = HeaderValue::try_from(format!("{POLICY} {}", origins.join(" "))) {
+        let response_headers = response.headers_mut();
+        response_headers.insert(header::CONTENT_SECURITY_POLICY, policy);
     }
 }
 

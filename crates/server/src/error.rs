@@ -8,7 +8,7 @@ pub enum ServerError {
     /// The data directory is in use, belongs to another cluster, or was written by a newer release.
     #[error(transparent)]
     DataDir(#[from] quorate_raft_store::DataDirError),
-    /// Log or state can't be opened.
+    /// The Raft log or the state database cannot be opened.
     #[error(transparent)]
     Open(#[from] quorate_raft_store::OpenError),
     /// A port can't be opened.
@@ -27,7 +27,7 @@ pub enum ServerError {
     /// Threads can't be started.
     #[error("cannot start threads: {0}")]
     Threads(std::io::Error),
-    /// TLS is missing, or its files can't be used.
+    /// TLS is not configured, or its files are missing or invalid.
     #[error("{0}")]
     Security(String),
     /// The cluster has removed this member.
@@ -36,7 +36,7 @@ pub enum ServerError {
     /// The replica's data cannot be trusted.
     #[error("{0}")]
     OutOfService(String),
-    /// The object store's settings can't be used.
+    /// The object store's settings are invalid.
     #[error(transparent)]
     ObjectStore(#[from] quorate_objects::BinlogError),
     /// A recovery from a lost quorum failed.

@@ -1,4 +1,4 @@
-//! The Quorate server: runs one replica, with its data directory, listeners, Raft node and coordinator.
+//! The Quorate server: runs one replica, with its data directory, listeners, Raft node and [`Subsystems`].
 //!
 //! [`run`] starts the replica and serves until it stops. [`config`] loads and validates the settings, [`limits`]
 //! describes the limits that clients can reach, and [`console`] serves the web console. [`threads`] and [`watchdog`]
@@ -42,18 +42,18 @@ pub use replica::subsystems::Subsystems;
 
 use crate::config::Running;
 
-/// How long stopping may take in all.
+/// How long shutdown waits for open connections to close.
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Runs a replica until `stop`, or until it fails. `ready` gets the bound addresses; each notification of `hangups`
-/// reloads settings and certificates.
+/// Runs a replica until `stop` is canceled or the replica fails. `ready` receives the bound addresses. Each
+/// notification of `hangups` reloads settings and certificates.
 ///
-/// The runtime it is called in becomes Raft's: see [`threads`].
+/// Raft runs on the caller's runtime; see [`threads`].
 ///
-/// The future is boxed, or every crate that calls this would compile all of it again.
+/// The future is boxed so that calling crates do not compile all of it again.
 ///
 /// # Errors
-/// What kept the replica from running, or stopped it.
+/// The replica failed to start, or stopped because of an error.
 pub fn run(
     settings: Running,
     stop: CancellationToken,
@@ -70,25 +70,25 @@ async fn serve(
     ready: Box<dyn FnOnce(&BoundPorts)>,
 ) -> Result<(), ServerError> {
     let settings = Arc::new(settings);
-    let folder = settings.config().data_dir;
+    let data_dir = settings.config().data_dir;
     recovery::before_start(&settings.config())
         .await
         .map_err(|error| ServerError::Recovery(Box::new(error)))?;
     let (listening, _runtimes, host) = loop {
-        let left = monitor::free_bytes_in(&folder);
+        let free_bytes = monitor::free_bytes_in(&data_dir);
         match open(&settings).await {
-            // A service manager would soon give up restarting this process.
+            // Wait instead of exiting: a service manager would soon stop restarting this process.
             Err(ServerError::Open(error)) if error.is_out_of_space() => {
-                let folder = folder.display();
+                let data_dir = data_dir.display();
                 tracing::warn!(
-                    "disk-low: not enough disk space to start; waiting for space to be freed in {folder}"
+                    "disk-low: not enough disk space to start; waiting for space to be freed in {data_dir}"
                 );
             }
             opened => break opened?,
         }
         tokio::select! {
             () = stop.cancelled() => return Ok(()),
-            () = monitor::wait_for_disk_space(&folder, left) => {}
+            () = monitor::wait_for_disk_space(&data_dir, free_bytes) => {}
         }
     };
     exposure::log_reach(host.config());
@@ -116,7 +116,7 @@ async fn serve(
             Err(error) => error.to_string(),
         })),
     };
-    // Leadership goes first, while the sockets still answer: clients are led to the successor.
+    // Transfer leadership before closing the ports, so that clients are redirected to the new leader.
     host.stop().await;
     closed.cancel();
     if !sockets.is_finished() && tokio::time::timeout(STOP_TIMEOUT, sockets).await.is_err() {
@@ -130,7 +130,7 @@ async fn serve(
     outcome
 }
 
-/// Binds the ports, and starts the member that the folder belongs to.
+/// Binds the ports, starts the runtimes, and starts the member that the data directory belongs to.
 async fn open(
     settings: &Arc<Running>,
 ) -> Result<(BoundPorts, threads::Runtimes, Arc<Host>), ServerError> {
@@ -144,7 +144,7 @@ async fn open(
     Ok((listening, runtimes, host))
 }
 
-/// Waits until this replica is to stop, and until the others can go on without it.
+/// Waits for `stop`, and then briefly until the other replicas have a quorum without this one.
 async fn until_stopped(host: &Host, stop: &CancellationToken) {
     stop.cancelled().await;
     host.begin_stop();

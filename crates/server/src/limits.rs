@@ -55,7 +55,7 @@ impl std::fmt::Display for Maximum {
             Self::Count(count) => write!(f, "{count}"),
             Self::Bytes(bytes) => {
                 let units = ["bytes", "KiB", "MiB", "GiB", "TiB", "PiB"];
-                // The largest unit of which it is a whole number.
+                // Use the largest unit that divides the value evenly.
                 let power = (bytes.trailing_zeros() as usize / 10).min(units.len() - 1);
                 write!(f, "{} {}", bytes >> (10 * power), units[power])
             }
@@ -429,7 +429,7 @@ mod tests {
     use super::*;
     use crate::config::tests::with_rows;
 
-    /// UPDATE_DOCS=1 writes the table again.
+    /// `UPDATE_DOCS=1` regenerates the table.
     #[test]
     fn the_documentation_has_every_limit() {
         let path = "../../docs/limits.md";

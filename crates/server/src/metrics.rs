@@ -11,13 +11,13 @@ use quorate_runtime::metrics::{
     Counter, Declared, Gauge, Histogram, Label, Metric, Publisher, SECONDS, declare,
 };
 
-/// The runtimes of a replica, as metrics name them.
+/// The values of the `threads` label: one for each sampled runtime.
 pub(crate) const THREADS: [&str; 3] = ["raft", "requests", "background"];
 
 declare! {
     static METRICS;
 
-    /// How late a timer task runs.
+    /// Measured as the delay with which a timer task wakes up.
     pub(crate) static QUEUE_DELAY_SECONDS: Histogram<1> = Histogram::new(&SECONDS, Metric {
         name: "quorate_queue_delay_seconds",
         text: "Time that a ready task waits for a thread, sampled ten times a second with a timer of 1 ms resolution",
@@ -54,7 +54,6 @@ declare! {
         labels: [Label::open(&["alarm"])],
     });
 
-    /// Refused calls: the caller is `unknown`, or its `role` does not allow the call.
     pub(crate) static CLIENTS_REJECTED: Counter<1> = Counter::new(Metric {
         name: "quorate_callers_refused_total",
         text: "Requests rejected because the client is unauthenticated or its role does not permit them",
@@ -65,7 +64,6 @@ declare! {
         labels: [Label::known(&["reason"], || vec!["unknown", "role"])],
     });
 
-    /// Calls that were answered from this replica's own state.
     pub(crate) static STALE_RESPONSES: Counter = Counter::new(Metric {
         name: "quorate_stale_answers_total",
         text: "Requests served from a replica's local state, without a leader",
@@ -183,33 +181,32 @@ pub(crate) fn declared() -> impl Iterator<Item = &'static Declared> {
     .chain(quorate_coord::metrics::declared())
 }
 
-/// Begins to record. What is counted before is lost.
+/// Installs the metrics recorder. Values recorded before this are lost.
 pub(crate) fn begin() {
     let declared: Vec<&Declared> = declared().collect();
     quorate_rpc::health::start_recording(&declared);
-    // Otherwise it would appear only after its first change.
+    // Otherwise this gauge would appear only after its first change.
     disk_slow(false);
 }
 
-/// Room on the disk below the data folder, and whether that is too little.
+/// Publishes the free disk space in the data directory, and whether it is low.
 pub(crate) fn disk_space(free_bytes: u64, low: bool) {
     DISK_FREE_BYTES.set(free_bytes as f64);
     DISK_LOW.set(flag(low));
 }
 
-/// Whether the log's syncs take too long.
+/// Publishes whether WAL syncs are slow.
 pub(crate) fn disk_slow(slow: bool) {
     DISK_SLOW.set(flag(slow));
 }
 
-/// Days for which the certificates in a file are still valid; below 0 once one has expired.
+/// Publishes the days until the first certificate in `file` expires; negative if one has expired.
 pub(crate) fn certificate_days(file: &Path, days: i64) {
     CERTIFICATE_DAYS
         .with([file.display().to_string()])
         .set(days as f64);
 }
 
-/// How much the Raft log holds.
 pub(crate) fn log_size(entries: u64, bytes: u64) {
     LOG_ENTRIES.set(entries as f64);
     LOG_BYTES.set(bytes as f64);
@@ -225,7 +222,7 @@ pub(crate) fn health(is_ready: bool, has_leader: bool, alarms: &[(Alarm, String)
     }
 }
 
-/// Publishes the Raft state of a member. A leader that does not serve does not count as one.
+/// Publishes this member's Raft state. A leader that is not serving is reported as a follower.
 pub(crate) fn raft(status: &StatusResponse) {
     let role = match status.role.as_str() {
         _ if status.leading => 1.0,
@@ -260,7 +257,7 @@ mod tests {
     const DASHBOARD: &str = "../../cluster/grafana/quorate.json";
     const DOCUMENTATION: &str = "../../docs/metrics.md";
     const BY_COLLECTION: &str = "\n### By collection\n";
-    /// The label by which metrics of single collections are known.
+    /// The label that identifies per-collection metrics.
     const COLLECTION: &str = "collection";
 
     /// The metrics of replicas, data nodes and sidecars.
@@ -270,7 +267,7 @@ mod tests {
             .chain(quorate_sidecar::METRICS)
     }
 
-    /// The metrics that a text names, histograms without the endings of their series.
+    /// The metric names in `text`, without the suffixes of histogram series.
     fn named(text: &str) -> BTreeSet<&str> {
         let is_part = |c: char| c.is_ascii_alphanumeric() || c == '_';
         text.split(|c| !is_part(c))
@@ -291,7 +288,7 @@ mod tests {
             let named = named(&text);
             assert!(named.len() > 10, "{file}: {named:?}");
             for name in named {
-                // The name of a counter may end like a series of a histogram.
+                // A metric's own name may end in `_count`, which `named` has stripped.
                 let is_there =
                     declared.contains(name) || declared.contains(&*format!("{name}_count"));
                 assert!(is_there, "{file} names {name}, which nobody records");
@@ -314,7 +311,7 @@ mod tests {
             .any(|label| label.names.contains(&COLLECTION))
     }
 
-    /// Names and values of a label, as in "`a` and `b`: `1`, `2`".
+    /// Formats a label's names and values, as in "`a` and `b`: `1`, `2`".
     fn label(label: &Label) -> String {
         let quoted = |words: &[&str], between: &str| {
             let words: Vec<String> = words.iter().map(|word| format!("`{word}`")).collect();
@@ -329,7 +326,7 @@ mod tests {
 
     fn row(declared: &Declared) -> String {
         let Declared { kind, metric } = declared;
-        // Labels that all metrics by collection have are described above their table.
+        // The labels common to all per-collection metrics are described above their table.
         let labels = metric.labels.iter().filter(|label| {
             !is_by_collection(metric)
                 || !label.names.iter().all(|name| name.starts_with(COLLECTION))
@@ -348,7 +345,7 @@ mod tests {
         )
     }
 
-    /// The same text with these rows in the first table below a title.
+    /// Returns `text` with the rows of the first table below `title` replaced by `rows`.
     fn with_table(text: &str, title: &str, rows: impl Iterator<Item = String>) -> String {
         let (before, below) = text.split_once(title).expect("the title of the table");
         let heading = below.lines().find(|line| line.starts_with('|'));
@@ -356,8 +353,8 @@ mod tests {
         [before, title, &with_rows(below, &heading, rows)].concat()
     }
 
-    /// The tables of metrics and buckets are written from the declarations; UPDATE_DOCS=1 writes them again. Those of
-    /// alerts are written by hand.
+    /// The tables of metrics and buckets are generated from the declarations; `UPDATE_DOCS=1` regenerates them. The
+    /// tables of alerts are not generated.
     #[test]
     fn the_documentation_has_every_metric_and_every_alert() {
         let mut text = std::fs::read_to_string(DOCUMENTATION).unwrap();

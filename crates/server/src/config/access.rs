@@ -9,7 +9,7 @@ use quorate_rpc::access::CertificateRoles;
 pub struct AccessConfig {
     /// Whether clients need a role. If false, any client that can connect has full access.
     pub enabled: bool,
-    /// Roles held by the common names of certificates that `quorate.client.tls.ca` has signed.
+    /// Roles by common name, for client certificates signed by `quorate.client.tls.ca`.
     pub certificates: CertificateRoles,
     /// A file containing a token with the operator role, independent of the tokens in the replicated state.
     pub operator_token: Option<PathBuf>,
@@ -17,12 +17,12 @@ pub struct AccessConfig {
     pub hosts: Vec<String>,
 }
 
-/// Names of hosts, separated by commas.
+/// Parses host names separated by commas or line breaks.
 pub(super) fn hosts(text: &str) -> Result<Vec<String>, String> {
     let names = text.split([',', '\n']).map(str::trim);
     let names = names.filter(|name| !name.is_empty()).map(|name| {
-        let may_have = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '-' | '_');
-        match name.chars().all(may_have) {
+        let is_allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '-' | '_');
+        match name.chars().all(is_allowed) {
             true => Ok(name.to_owned()),
             false => Err(format!(
                 "`{name}` is not a host name; omit the scheme, port and path"
@@ -33,11 +33,11 @@ pub(super) fn hosts(text: &str) -> Result<Vec<String>, String> {
 }
 
 impl AccessConfig {
-    /// The roles of certificates for data nodes, whose ports check callers, too.
+    /// The certificate roles to send to data nodes, which also enforce access control on their ports.
     pub(super) fn roles_for_data_nodes(&self) -> String {
         match (self.enabled, self.certificates.is_empty()) {
             (false, _) => String::new(),
-            // Tokens alone count then, and data nodes know none: no certificate is a writer's.
+            // Only tokens grant roles here, and data nodes cannot verify tokens, so no client may write.
             (true, true) => "*=reader".to_owned(),
             (true, false) => self.certificates.without_keys().to_string(),
         }

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-/// One connection gets no more than half, and long answers come in parts of up to 64 MiB.
+/// Lower bound of `quorate.calls.memory`. One connection may use at most half of the memory, and large responses are
+/// sent in parts of up to 64 MiB.
 pub(super) const MEMORY_MIN: u64 = 128 << 20;
 
 /// Limits on client requests.

@@ -2,16 +2,16 @@
 
 use super::ConfigError;
 
-/// The cluster that empty replicas form without `quorate init`.
+/// The cluster that replicas with empty data directories form without `quorate init`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct InitialCluster {
     /// The peer addresses of all members, sorted. If empty, the replica waits for `quorate init` or `member add`.
     pub members: Vec<String>,
-    /// Text that must be the same on all members.
+    /// The bootstrap token, which must be the same on all members.
     pub token: String,
-    /// A cluster is formed or recovered without a look at the backup target.
+    /// Whether to form or recover a cluster without checking the backup target.
     pub ignores_backup: bool,
-    /// The data directory becomes a new cluster of one member, once.
+    /// Whether to turn the data directory into a new single-member cluster. Later starts do not repeat this.
     pub force_new: bool,
 }
 
@@ -26,7 +26,7 @@ impl InitialCluster {
         )))
     }
 
-    /// What members compare before they form the cluster; empty without members.
+    /// The text that members compare before they form the cluster; empty if no members are configured.
     pub(crate) fn description(&self) -> String {
         match self.members.is_empty() {
             true => String::new(),

@@ -5,10 +5,10 @@ use quorate_rpc::proto::milvus::common::KeyValuePair;
 
 use super::parse::amount;
 
-/// Converts values into the form that the coordinator takes: a whole number in the unit of the setting.
+/// Converts each value to the form that the DataCoord expects: an integer in the setting's unit.
 ///
 /// # Errors
-/// Collections have no such setting, or the value can't be used.
+/// A key is not a collection property, or its value is invalid.
 pub(crate) fn normalize_properties(pairs: &mut [KeyValuePair]) -> Result<(), String> {
     for pair in pairs {
         let value = number(&pair.key, &pair.value)?;

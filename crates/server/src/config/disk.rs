@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use super::ConfigError;
 
-/// A smaller reserve could be used up between two checks of the disk: log and state write out their buffers, and begin
-/// new files, at about the same time.
+/// A smaller reserve could be used up between two disk checks, because the log and state databases flush their buffers
+/// and create new files at about the same time.
 pub(super) const RESERVE_MIN: u64 = 32 << 20;
 
 /// Free space, latency and integrity checks of the disk that holds the data directory.
@@ -17,9 +17,9 @@ pub struct DiskConfig {
     pub read_only_below: u64,
     /// Free bytes at which the low-disk alarm clears.
     pub alarm_clears_at: u64,
-    /// A disk whose syncs take longer than this, one after the other, is slow.
+    /// The disk counts as slow if consecutive syncs take longer than this.
     pub slow_sync: Duration,
-    /// Time between two checks of every table on the disk, and two comparisons of all rows with other replicas.
+    /// Interval for verifying every table on disk, and for comparing the full state with other replicas.
     pub scrub_interval: Duration,
 }
 

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::path::PathBuf;
 
-/// Settings that cannot be used.
+/// An invalid configuration.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ConfigError {
     /// The file can't be read.
@@ -11,7 +11,7 @@ pub enum ConfigError {
     Unreadable {
         /// The file.
         path: PathBuf,
-        /// Why.
+        /// The I/O error.
         problem: String,
     },
     /// The file is not YAML.
@@ -19,7 +19,7 @@ pub enum ConfigError {
     Malformed {
         /// The file.
         path: PathBuf,
-        /// Where and why.
+        /// The position and cause of the syntax error.
         problem: String,
     },
     /// No such key.
@@ -32,7 +32,7 @@ pub enum ConfigError {
         /// The known key with the most similar name.
         nearest: Option<&'static str>,
     },
-    /// A key of Milvus that was set on purpose and would do nothing.
+    /// A Milvus key that was set on the command line, but has no effect in Quorate.
     #[error(
         "{origin}: {key} is a Milvus setting that has no effect in Quorate ({meaning}); remove it"
     )]
@@ -41,10 +41,10 @@ pub enum ConfigError {
         origin: Origin,
         /// The key.
         key: String,
-        /// What it does in Milvus.
+        /// What the key does in Milvus.
         meaning: &'static str,
     },
-    /// A bad value.
+    /// A value that cannot be parsed.
     #[error("{origin}: {key}: {problem}")]
     BadValue {
         /// Where it was set.
@@ -54,17 +54,17 @@ pub enum ConfigError {
         /// What is wrong.
         problem: String,
     },
-    /// A value that is too small or too large. A replica starts without it.
+    /// A value that is too small or too large. The replica ignores it and starts anyway.
     #[error("{origin}: {key}: {problem}")]
     OutOfRange {
         /// Where it was set.
         origin: Origin,
         /// The key.
         key: String,
-        /// The range.
+        /// A description of the allowed range.
         problem: String,
     },
-    /// Settings that do not fit together.
+    /// Settings that contradict each other.
     #[error("configuration: {0}")]
     Inconsistent(String),
 }
@@ -85,7 +85,7 @@ pub enum Origin {
     File(PathBuf, u64),
     /// In this variable.
     Variable(String),
-    /// On the command line, behind this flag.
+    /// On the command line, with this flag.
     Flag(&'static str),
 }
 
@@ -101,8 +101,8 @@ impl fmt::Display for Origin {
 }
 
 impl ConfigError {
-    /// Whether a replica starts despite this error. An earlier release may have accepted the value, and an upgrade must not
-    /// stop a cluster.
+    /// Whether a replica starts despite this error. An earlier release may have accepted the value, and an upgrade must
+    /// not stop a cluster.
     pub fn is_tolerated(&self) -> bool {
         matches!(self, Self::OutOfRange { .. })
     }

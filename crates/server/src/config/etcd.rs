@@ -18,14 +18,14 @@ use super::{ETCD_REQUEST_BYTES_MAX, Override, variable};
 pub use flags::{Effect, FLAGS, Flag};
 use given::Given;
 
-/// The release of etcd whose API this is. Clients check whether it has what they need: kubeadm asks for 3.5.24, and
-/// Kubernetes reads lists from its own cache with an etcd that reports the progress of watches as 3.5.13 does.
+/// The etcd version that Quorate reports. Clients check it: kubeadm requires 3.5.24, and Kubernetes serves lists from
+/// its watch cache only if etcd reports watch progress as 3.5.13 does.
 pub const VERSION: &str = "3.5.33";
 
 /// The largest `quorate.etcd.historyAge`.
 const FOREVER: Duration = Duration::from_secs(999_999_999);
 
-/// An etcd command line that Quorate cannot follow.
+/// An invalid or unsupported etcd command line.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct EtcdFlagError(String);
@@ -54,7 +54,7 @@ pub struct Translation {
     pub settings: Vec<Override>,
     /// Flags that were set and have no effect.
     pub ignored: Vec<&'static str>,
-    /// Values that were adjusted, and names that etcd does not know either.
+    /// Warnings about adjusted values, and about ignored variables and keys.
     pub warnings: Vec<String>,
     /// `debug`, `info`, `warn` or `error`.
     pub log_level: &'static str,
@@ -195,7 +195,7 @@ impl Translation {
             "--experimental-watch-progress-notify-interval",
             "--watch-progress-notify-interval",
         ] {
-            // The configuration file has nanoseconds.
+            // In the configuration file, a plain number means nanoseconds.
             let interval = given
                 .get(flag)
                 .map(|text| given::duration(flag, text, Duration::from_nanos(1)));
@@ -207,7 +207,7 @@ impl Translation {
     }
 
     fn limits(&mut self, given: &Given) -> Result<()> {
-        // etcd reads 0 as its default, and a negative quota as none.
+        // etcd treats 0 as its default quota, and a negative value as no quota.
         if let Some(bytes) = given
             .number::<i64>("--quota-backend-bytes")?
             .filter(|bytes| *bytes > 0)
@@ -237,7 +237,7 @@ impl Translation {
         Ok(())
     }
 
-    /// Without these flags, Quorate's shorter timeouts apply.
+    /// Translates the heartbeat and election flags. If neither is set, Quorate's shorter timeouts apply.
     fn timing(&mut self, given: &Given) -> Result<()> {
         const HEARTBEAT: &str = "--heartbeat-interval";
         const ELECTION: &str = "--election-timeout";
@@ -256,7 +256,7 @@ impl Translation {
             self.set_time(HEARTBEAT, "quorate.raft.heartbeat", heartbeat);
             self.set_time(ELECTION, "quorate.raft.electionMin", election);
             self.set_time(ELECTION, "quorate.raft.electionMax", election * 2);
-            // etcd does not wait longer for a leader that is only slow.
+            // Unlike Quorate, etcd does not extend the election timeout for a slow leader.
             self.set_time(
                 ELECTION,
                 "quorate.raft.slowPeerTimeout",

@@ -20,7 +20,7 @@ pub struct Key {
     pub meaning: &'static str,
     /// When a changed value takes effect.
     pub takes_effect: TakesEffect,
-    /// What applies while it has no value: a word, or the variable that is used instead.
+    /// Shown when the key has no value: a phrase such as `none`, or the name of the fallback variable.
     pub(super) unset: &'static str,
     field: Field,
 }
@@ -30,22 +30,22 @@ pub struct Key {
 pub enum TakesEffect {
     /// A running replica applies the new value.
     Immediately,
-    /// Other processes have the old value, or it is used at the start only.
+    /// The value is read only at startup, or other processes depend on the old value.
     AfterRestart,
 }
 
 /// Where a value is stored.
 #[derive(Clone, Copy)]
 enum Field {
-    /// In the planners' policy; a collection can have another value.
+    /// In the planners' policy; a collection can override the value.
     Planner(&'static Property),
     /// In a field of [`Config`].
     Replica {
-        /// Reads a value into the field. One that is wrong changes nothing.
+        /// Parses a value into the field. An invalid value changes nothing.
         read: fn(&mut Config, &str) -> Result<(), ValueError>,
-        /// The value; empty: there is none.
+        /// Formats the value; empty if it is unset.
         show: fn(&Config) -> String,
-        /// Copies the value of the second to the first.
+        /// Copies the field from the second configuration to the first.
         copy: fn(&mut Config, &Config),
         is_same: fn(&Config, &Config) -> bool,
         /// Describes the possible values.
@@ -53,7 +53,7 @@ enum Field {
     },
 }
 
-/// A row: name, when a change takes effect, kind of its values, field of [`Config`], meaning.
+/// Builds a [`Key`] from its name, when a change takes effect, value type, [`Config`] field and description.
 macro_rules! key {
     ($name:literal, $takes_effect:ident, $kind:expr, $($field:ident).+, $meaning:literal) => {
         $crate::config::keys::Key {
@@ -75,7 +75,7 @@ macro_rules! key {
     };
 }
 
-// These modules use the macro.
+// Declared after `key!`, so that they can use the macro.
 mod compaction;
 mod milvus;
 mod network;
@@ -112,7 +112,7 @@ impl Key {
         }
     }
 
-    /// The same, with what applies while it has no value.
+    /// Sets the phrase or fallback variable that is shown when the key has no value.
     const fn unset(self, unset: &'static str) -> Self {
         Self { unset, ..self }
     }
@@ -122,10 +122,10 @@ impl Key {
         self.takes_effect == TakesEffect::AfterRestart
     }
 
-    /// Puts a value into the configuration. One that is wrong changes nothing.
+    /// Parses `text` and stores the value in `config`. An invalid value changes nothing.
     ///
     /// # Errors
-    /// It cannot be read, or is out of range.
+    /// The value cannot be parsed, or is out of range.
     pub(super) fn read(&self, config: &mut Config, text: &str) -> Result<(), ValueError> {
         match self.field {
             Field::Planner(property) => {
@@ -137,7 +137,7 @@ impl Key {
         }
     }
 
-    /// Copies the value of `new` into a configuration.
+    /// Copies this key's value from `new` to `config`.
     pub(super) fn copy(&self, config: &mut Config, new: &Config) {
         match self.field {
             Field::Planner(property) => {
@@ -149,7 +149,7 @@ impl Key {
         }
     }
 
-    /// Whether two configurations have the same value.
+    /// Whether two configurations have the same value for this key.
     pub(super) fn is_same(&self, one: &Config, other: &Config) -> bool {
         match self.field {
             Field::Planner(property) => {
@@ -159,14 +159,14 @@ impl Key {
         }
     }
 
-    /// The default value; in brackets what applies if there is none.
+    /// The default value. If there is none, returns in parentheses what applies instead.
     pub fn default_text(&self) -> String {
         self.text_in(&Config::default())
     }
 
     /// Whether all replicas should have the same value. Addresses, paths, secrets and resource limits may differ.
     pub(super) fn is_shared(&self) -> bool {
-        const OF_ONE_REPLICA: [&str; 19] = [
+        const PER_REPLICA: [&str; 19] = [
             "access.hosts",
             "access.operatorToken",
             "advertise.",
@@ -189,10 +189,10 @@ impl Key {
         ];
         let own = self.name.strip_prefix("quorate.");
         let is_address = self.name == "dataCoord.port";
-        !is_address && own.is_none_or(|name| !OF_ONE_REPLICA.iter().any(|it| name.starts_with(it)))
+        !is_address && own.is_none_or(|name| !PER_REPLICA.iter().any(|it| name.starts_with(it)))
     }
 
-    /// The value in a configuration, spelled the same way however it was given.
+    /// This key's value in `config`, in canonical form.
     pub(super) fn text_in(&self, config: &Config) -> String {
         let text = match self.field {
             Field::Planner(property) => {
@@ -207,7 +207,7 @@ impl Key {
         }
     }
 
-    /// Which values it can have, in a few words.
+    /// A short description of the allowed values.
     pub fn values(&self) -> String {
         match self.field {
             Field::Planner(property) => describe(property.unit, &property.range),
@@ -216,7 +216,7 @@ impl Key {
     }
 }
 
-/// Keys of Milvus that have no effect here, with what they do there.
+/// The Milvus keys that have no effect in Quorate, each with what it does in Milvus.
 pub fn milvus_keys() -> impl Iterator<Item = (&'static str, &'static str)> {
     let lines = include_str!("milvus_keys.txt").lines();
     lines.filter_map(|line| line.split_once('\t'))

@@ -16,52 +16,47 @@ use quorate_runtime::millis;
 use super::access::hosts;
 use super::parse::{H, MS, S, ValueError, amount, duration, number, within};
 
-/// What a setting can be set to, for people.
+/// Describes the allowed values of a setting, for the documentation.
 pub(super) trait Describe {
-    /// Its values, in a few words.
     fn describe(&self) -> String;
 }
 
-/// Values of a setting that is stored in a field of type `T`.
+/// Parses and formats a setting that is stored in a field of type `T`.
 pub(super) trait Kind<T>: Describe {
     /// Parses a value.
     ///
     /// # Errors
-    /// It is no value of this kind, or out of range.
+    /// The text is not a value of this type, or is out of range.
     fn read(&self, text: &str) -> Result<T, ValueError>;
 
-    /// A value as it may be written; empty: there is none.
+    /// Formats a value in the syntax of the configuration file; empty if it is unset.
     fn show(&self, value: &T) -> String;
 }
 
 /// A number in a range.
 pub(super) struct Amount(Unit, RangeInclusive<u64>);
 
-/// A number of things.
 pub(super) const fn count(range: RangeInclusive<u64>) -> Amount {
     Amount(Unit::Count, range)
 }
 
-/// Bytes in a range.
 pub(super) const fn size_within(range: RangeInclusive<u64>) -> Amount {
     Amount(Unit::Bytes, range)
 }
 
-/// At least this many bytes.
+/// A size of at least `least` bytes.
 pub(super) const fn size_from(least: u64) -> Amount {
     size_within(least..=*ANY_SIZE.end())
 }
 
 /// Upper end of counts that have no meaningful limit.
 pub(super) const MANY: u64 = u32::MAX as u64;
-/// The port of an address.
 pub(super) const PORT: Amount = count(0..=u16::MAX as u64);
-/// Bytes.
 pub(super) const SIZE: Amount = size_within(ANY_SIZE);
-/// A part of a whole.
+/// A proportion, stored in thousandths.
 pub(super) const SHARE: Amount = Amount(Unit::Permille, ANY_SHARE);
 
-/// Describes the values in a unit and range, for people.
+/// Describes the allowed values for a unit and range.
 pub(super) fn describe(unit: Unit, range: &RangeInclusive<u64>) -> String {
     let [least, most] = [range.start(), range.end()].map(|&value| unit.show(value));
     match unit {
@@ -94,7 +89,7 @@ impl<T: Copy + TryFrom<u64> + TryInto<u64>> Kind<T> for Amount {
     }
 }
 
-/// Bytes a second; 0 is no limit, and is written as an empty text.
+/// A rate in bytes per second. 0 means unlimited, and is written as an empty string.
 pub(super) struct Rate;
 
 impl Describe for Rate {
@@ -119,7 +114,7 @@ impl Kind<u64> for Rate {
     }
 }
 
-/// A time; a bare number is in this unit: [`MS`], [`S`] or [`H`].
+/// A duration. The field is the unit of a plain number: [`MS`], [`S`] or [`H`].
 pub(super) struct Time(pub(super) Duration);
 
 impl Time {
@@ -152,7 +147,7 @@ impl Kind<Duration> for Time {
     }
 }
 
-/// In a field that counts milliseconds.
+/// For durations that are stored as milliseconds.
 impl Kind<u64> for Time {
     fn read(&self, text: &str) -> Result<u64, ValueError> {
         Kind::<Duration>::read(self, text).map(millis)
@@ -163,7 +158,7 @@ impl Kind<u64> for Time {
     }
 }
 
-/// `true` or `false`, and what YAML and people write for it.
+/// A boolean: `true` or `false`, `on` or `off`, `yes` or `no`, `1` or `0`.
 pub(super) struct Switch;
 
 impl Describe for Switch {
@@ -186,7 +181,7 @@ impl Kind<bool> for Switch {
     }
 }
 
-/// A value, or an empty text, by which a variable can unset what the file says.
+/// An optional value. An empty string means `None`, so that a variable can unset a value from the file.
 pub(super) struct Maybe<K>(pub(super) K);
 
 impl<K: Describe> Describe for Maybe<K> {
@@ -210,7 +205,7 @@ impl<T, K: Kind<T>> Kind<Option<T>> for Maybe<K> {
     }
 }
 
-/// Seconds that something lives. As in Milvus, 0 or a negative number means for ever.
+/// A TTL in seconds. As in Milvus, 0 or a negative number means forever.
 pub(super) struct Lifetime;
 
 impl Describe for Lifetime {
@@ -234,7 +229,6 @@ impl Kind<Option<u64>> for Lifetime {
     }
 }
 
-/// A file or folder.
 pub(super) struct Path;
 
 impl Describe for Path {
@@ -253,7 +247,7 @@ impl Kind<PathBuf> for Path {
     }
 }
 
-/// The address of a port that this replica opens.
+/// A listen address.
 pub(super) struct Address;
 
 impl Describe for Address {
@@ -274,7 +268,7 @@ impl Kind<SocketAddr> for Address {
     }
 }
 
-/// An address to which others connect. It can have a host name.
+/// An advertised address, which may have a host name.
 pub(super) struct HostPort;
 
 impl Describe for HostPort {
@@ -325,7 +319,6 @@ impl<T: Ord, K: Kind<T>> Kind<Vec<T>> for List<K> {
     }
 }
 
-/// Any text.
 pub(super) struct Text;
 
 impl Describe for Text {
@@ -357,7 +350,7 @@ impl Kind<Secret> for Text {
     }
 }
 
-/// Names of hosts.
+/// A list of host names.
 pub(super) struct Hosts;
 
 impl Describe for Hosts {
@@ -376,7 +369,7 @@ impl Kind<Vec<String>> for Hosts {
     }
 }
 
-/// Roles by the names of certificates.
+/// Roles by certificate common name.
 pub(super) struct Roles;
 
 impl Describe for Roles {

@@ -1,6 +1,6 @@
 //! Defaults and required values that apply when Quorate is Milvus's DataCoord.
 
-/// Defaults that are those of Milvus 2.3.5 in that mode, because its users can see the difference.
+/// Milvus 2.3.5's defaults. They replace Quorate's in Milvus mode, because users would notice the difference.
 pub(super) const DEFAULTS: [(&str, &str); 8] = [
     ("dataCoord.compaction.triggerInterval", "60s"),
     ("dataCoord.compaction.global.interval", "60s"),
@@ -13,7 +13,7 @@ pub(super) const DEFAULTS: [(&str, &str); 8] = [
     ("dataCoord.flush.minSizeToFlush", "16MB"),
 ];
 
-/// Settings of Milvus that must keep their default: the key, that value, and what happens otherwise.
+/// Milvus settings that must keep their default: the key, the required value, and the effect of any other value.
 const REQUIRED: [(&str, &str, &str); 6] = [
     (
         "dataNode.timetick.byRPC",
@@ -47,14 +47,14 @@ const REQUIRED: [(&str, &str, &str); 6] = [
     ),
 ];
 
-/// The default of a key in that mode, if it differs.
+/// The default of `key` in Milvus mode, if it differs from the regular default.
 pub(super) fn default_of(key: &str) -> Option<&'static str> {
     DEFAULTS
         .iter()
         .find_map(|(name, value)| (*name == key).then_some(*value))
 }
 
-/// What goes wrong with this value in `milvus.yaml` when Quorate is the DataCoord.
+/// Returns a warning if this `milvus.yaml` value does not work with Quorate as the DataCoord.
 pub(super) fn conflict(key: &str, value: &str) -> Option<String> {
     let (_, required, otherwise) = REQUIRED
         .iter()

@@ -7,15 +7,15 @@ use std::time::Duration;
 use quorate_meta::plan::property::Unit;
 use quorate_runtime::millis;
 
-/// From here on `f64` may have rounded a whole number.
+/// From this value up, an `f64` may have rounded an integer.
 const EXACT_MAX: f64 = (1_u64 << 53) as f64;
 
 /// Why a value cannot be used.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum ValueError {
-    /// It is no value of the right kind.
+    /// The text is not a value of the expected type.
     Unreadable(String),
-    /// It is a value of the right kind, and too small or too large.
+    /// The value has the expected type, but is too small or too large.
     OutOfRange(String),
 }
 
@@ -32,10 +32,10 @@ impl fmt::Display for ValueError {
     }
 }
 
-/// A value of the right kind, in its unit. None: it is below 0 or so large that no setting could have it.
+/// A parsed value, or `Ok(None)` if it is well-formed but negative or too large for any setting.
 pub(super) type Parsed<T> = Result<Option<T>, String>;
 
-/// Parses a value in this unit, and checks its range. A bare number for a time is in seconds.
+/// Parses a value in `unit`, and checks its range. A duration without a unit is in seconds.
 pub(super) fn amount(
     text: &str,
     unit: Unit,
@@ -50,13 +50,13 @@ pub(super) fn amount(
         Unit::Permille => permille(text),
     };
     within(text, value?, unit, range).map_err(|wrong| match unit {
-        // No release took such a proportion, so no file that works has one.
+        // No release has accepted an out-of-range proportion, so this error need not be tolerated.
         Unit::Permille => ValueError::Unreadable(wrong.to_string()),
         _ => wrong,
     })
 }
 
-/// The value, if it is in the range.
+/// Returns `value` if it is within `range`.
 pub(super) fn within(
     text: &str,
     value: Option<u64>,
@@ -68,7 +68,7 @@ pub(super) fn within(
     Ok(value)
 }
 
-/// The text without a minus, and whether it had one.
+/// Strips a leading minus sign, and returns whether there was one.
 fn unsigned(text: &str) -> (&str, bool) {
     let text = text.trim();
     match text.strip_prefix('-') {
@@ -77,7 +77,7 @@ fn unsigned(text: &str) -> (&str, bool) {
     }
 }
 
-/// A whole number, also as `1_000_000` or `1e6`.
+/// Parses an integer, which may be written as `1_000_000` or `1e6`.
 pub(super) fn number(text: &str) -> Parsed<u64> {
     let digits = text.trim().replace('_', "");
     if let Ok(number) = digits.parse() {
@@ -91,13 +91,13 @@ pub(super) fn number(text: &str) -> Parsed<u64> {
     }
 }
 
-/// A duration: `500ms`, `1.5s`, `1h 30m`, or a bare number in `unit`.
+/// Parses a duration: `500ms`, `1.5s`, `1h 30m`, or a plain number in the unit `bare`.
 pub(super) fn duration(text: &str, bare: Duration) -> Parsed<Duration> {
     let (text, is_negative) = unsigned(text);
     let unit = text.trim_start_matches(|c: char| c.is_ascii_digit() || c == '.');
     let number = &text[..text.len() - unit.len()];
     let unit = unit.trim();
-    // A bare number, or one that humantime does not take, such as `.5s`.
+    // Handles a plain number, and forms that humantime rejects, such as `.5s`.
     let simple = || {
         let unit = match unit {
             "" => bare,
@@ -110,7 +110,7 @@ pub(super) fn duration(text: &str, bare: Duration) -> Parsed<Duration> {
         Some(Duration::try_from_secs_f64(seconds).ok())
     };
     let duration = match unit {
-        // humantime takes it for a month.
+        // humantime would read `M` as months.
         "M" => None,
         _ => humantime::parse_duration(text)
             .ok()
@@ -125,7 +125,7 @@ pub(super) fn duration(text: &str, bare: Duration) -> Parsed<Duration> {
     }
 }
 
-/// Whole seconds. As in Milvus, 0 and -1 mean for ever.
+/// Parses a whole number of seconds. As in Milvus, 0 and -1 mean forever.
 fn seconds(text: &str) -> Parsed<u64> {
     if matches!(text.trim(), "0" | "-1") {
         return Ok(Some(0));
@@ -143,10 +143,10 @@ pub(super) const S: Duration = Duration::from_secs(1);
 /// The unit of bare numbers for some of Milvus's keys.
 pub(super) const H: Duration = Duration::from_secs(3600);
 
-/// A size in bytes: `1048576`, `64KB`, `1.5GB`. A kilobyte has 1024 bytes, however it is written.
+/// Parses a size in bytes: `1048576`, `64KB`, `1.5GB`. Both `KB` and `KiB` mean 1024 bytes.
 pub(super) fn bytes(text: &str) -> Parsed<u64> {
     let (size, is_negative) = unsigned(text);
-    // The parser can't compute with more digits.
+    // More digits would overflow in `parse_size`.
     if size.bytes().filter(u8::is_ascii_digit).count() > 20 {
         return Ok(None);
     }
@@ -159,7 +159,7 @@ pub(super) fn bytes(text: &str) -> Parsed<u64> {
     }
 }
 
-/// The same for sizes that Milvus has in megabytes: a bare number below 1 MiB is in megabytes.
+/// Parses a size that Milvus specifies in megabytes: a plain number below 1048576 means megabytes.
 fn bytes_or_megabytes(text: &str) -> Parsed<u64> {
     let is_bare = !text.contains(char::is_alphabetic);
     let size = bytes(text)?;
@@ -169,7 +169,7 @@ fn bytes_or_megabytes(text: &str) -> Parsed<u64> {
     }))
 }
 
-/// A proportion such as 0.9, or a factor such as 1.25, in thousandths.
+/// Parses a proportion such as 0.9, or a factor such as 1.25, into thousandths.
 fn permille(text: &str) -> Parsed<u64> {
     match text.trim().parse::<f64>() {
         Ok(value) if value.is_finite() => {

@@ -5,13 +5,13 @@ use quorate_backup::Encryption;
 use super::tls::PortSecurity;
 use crate::config::Config;
 
-/// What would keep a replica from starting here, although nothing is wrong with its settings: no data directory is set,
-/// TLS between replicas is not set up, a certificate can't be read, credentials or the backup's key are missing. A file
-/// alone often lacks some of it, because variables and flags supply the rest.
+/// Lists what would prevent a replica with valid settings from starting on this machine: an unset data directory, no
+/// TLS setup between replicas, an unreadable certificate, missing credentials or a missing backup key. A configuration
+/// file alone often lacks some of these, because variables and flags supply them.
 ///
 /// This creates nothing, and contacts no server.
 pub fn missing(config: &Config) -> Vec<String> {
-    let folder = config.missing_directory().map(str::to_owned);
+    let data_dir = config.missing_directory().map(str::to_owned);
     let security = PortSecurity::read(config)
         .err()
         .map(|error| error.to_string());
@@ -30,7 +30,7 @@ pub fn missing(config: &Config) -> Vec<String> {
         target.map(|it| it.to_string()),
         keys.map(|it| it.to_string()),
     );
-    [folder, security, objects, target, keys]
+    [data_dir, security, objects, target, keys]
         .into_iter()
         .flatten()
         .collect()

@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 
 use super::{Config, ConfigError, KEYS, Loaded, Origin, Override, Setting, load, read};
 
-/// The sources of a replica's settings. They can have secrets, so this can't be printed.
+/// The sources of a replica's settings. They may contain secrets, so this type does not implement `Debug`.
 #[derive(Clone, Default)]
 pub struct Source {
     /// The file, if there is one.
@@ -26,22 +26,22 @@ impl Source {
     }
 }
 
-/// A setting whose value is not the one in force.
+/// A setting that a reload found to have changed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Changed {
     /// Full name of the key.
     pub key: &'static str,
-    /// What was in force; secrets are not shown.
+    /// The old value, with secrets redacted.
     pub from: String,
-    /// What it is set to.
+    /// The new value, with secrets redacted.
     pub to: String,
-    /// Where it was set.
+    /// Where the new value was set.
     pub origin: Origin,
-    /// It takes effect after a restart; until then the old value applies.
+    /// Whether the old value applies until the next restart.
     pub needs_restart: bool,
 }
 
-/// The settings in force.
+/// The settings that a running replica currently uses.
 pub struct Running {
     source: Source,
     state: Mutex<State>,
@@ -49,9 +49,9 @@ pub struct Running {
 
 struct State {
     loaded: Loaded,
-    /// What the file held when the settings were read last.
+    /// The file's contents when the settings were last loaded.
     read: Option<Vec<u8>>,
-    /// What it held at the last check.
+    /// The file's contents at the last check for changes.
     seen: Option<Vec<u8>>,
 }
 
@@ -59,9 +59,9 @@ impl Running {
     /// Reads the settings that a replica starts with.
     ///
     /// # Errors
-    /// The first setting with which it can't start.
+    /// The first error that prevents the replica from starting.
     pub fn start(source: Source) -> Result<Self, ConfigError> {
-        // Read before the settings, so that a change in between is noticed.
+        // Read the file before loading the settings, so that a change in between is detected.
         let text = source.text();
         let variables = source.variables.iter().cloned();
         let loaded = load(source.file.as_deref(), variables, &source.overrides)?;
@@ -76,7 +76,7 @@ impl Running {
         })
     }
 
-    /// The settings as they are now.
+    /// A copy of the current settings.
     pub fn config(&self) -> Config {
         self.state.lock().loaded.config.clone()
     }
@@ -86,7 +86,7 @@ impl Running {
         !self.state.lock().loaded.config.milvus.root_path.is_empty()
     }
 
-    /// Every setting with its value; secrets are not shown.
+    /// Every setting with its value, with secrets redacted.
     pub fn list(&self) -> Vec<Setting> {
         self.state.lock().loaded.settings().collect()
     }
@@ -102,18 +102,18 @@ impl Running {
             .collect()
     }
 
-    /// For the log: what may not work, and what has no effect.
+    /// Warnings to log about invalid, risky and ignored settings.
     pub fn warnings(&self) -> Vec<String> {
         self.state.lock().loaded.warnings()
     }
 
-    /// Errors that were tolerated at the start; none after a reload without errors.
+    /// Errors that were tolerated at startup. A successful reload clears them.
     pub fn tolerated(&self) -> Vec<ConfigError> {
         self.state.lock().loaded.tolerated.clone()
     }
 
-    /// Whether the file has changed since it was read. While it still changes from check to check, it is being written,
-    /// and does not count.
+    /// Whether the file has changed since it was loaded. A change counts only once two consecutive checks see the same
+    /// contents, because the file may be partly written.
     pub fn is_outdated(&self) -> bool {
         let text = self.source.text();
         let mut state = self.state.lock();
@@ -123,11 +123,11 @@ impl Running {
         is_outdated
     }
 
-    /// Reloads the settings, and applies those that can change while the replica runs. Returns all that differ from
-    /// those in force.
+    /// Reloads the settings, and applies those that can change at runtime. Returns every changed setting, including
+    /// those that need a restart.
     ///
     /// # Errors
-    /// All errors; the old settings stay in force.
+    /// Every error in the new settings. The old settings remain in effect.
     pub fn reload(&self) -> Result<Vec<Changed>, Vec<ConfigError>> {
         let text = self.source.text();
         let Source {
@@ -178,7 +178,7 @@ impl Loaded {
 }
 
 impl Config {
-    /// These settings with the values of `new`, but for those that need a restart.
+    /// Returns a copy with the values of `new` for all keys that do not need a restart.
     pub(super) fn with(&self, new: &Self) -> Self {
         let mut config = self.clone();
         for key in KEYS.iter().filter(|key| !key.needs_restart()) {
@@ -196,9 +196,9 @@ mod tests {
 
     use super::*;
 
-    /// Settings of a file that a test can write again.
-    fn running(folder: &tempfile::TempDir, yaml: &str) -> (PathBuf, Running) {
-        let file = folder.path().join("quorate.yaml");
+    /// Loads settings from a new file in `dir`, and returns its path so that the test can rewrite it.
+    fn running(dir: &tempfile::TempDir, yaml: &str) -> (PathBuf, Running) {
+        let file = dir.path().join("quorate.yaml");
         std::fs::write(&file, yaml).unwrap();
         let source = Source {
             file: Some(file.clone()),
@@ -214,8 +214,8 @@ mod tests {
 
     #[test]
     fn what_can_be_is_taken_over_and_the_rest_waits_for_a_restart() {
-        let folder = tempfile::tempdir().unwrap();
-        let (file, running) = running(&folder, "dataCoord.segment.maxSize: 1MB\n");
+        let dir = tempfile::tempdir().unwrap();
+        let (file, running) = running(&dir, "dataCoord.segment.maxSize: 1MB\n");
         let started = running.config();
         let yaml = "dataCoord.segment.maxSize: 2MB\ndataCoord.segment.maxRows: 5\nquorate.raft.heartbeat: 60ms\n";
         std::fs::write(&file, yaml).unwrap();
@@ -248,8 +248,8 @@ mod tests {
 
     #[test]
     fn a_file_with_an_error_changes_nothing() {
-        let folder = tempfile::tempdir().unwrap();
-        let (file, running) = running(&folder, "dataCoord.flush.maxIdleDuration: 7\n");
+        let dir = tempfile::tempdir().unwrap();
+        let (file, running) = running(&dir, "dataCoord.flush.maxIdleDuration: 7\n");
         let started = running.config();
         let yaml = "dataCoord.flush.maxIdleDuration: 8\ndataCoord.gc.interval: never\nquorate.nothing: 1\n";
         std::fs::write(&file, yaml).unwrap();
@@ -268,8 +268,8 @@ mod tests {
 
     #[test]
     fn a_file_counts_once_it_rests() {
-        let folder = tempfile::tempdir().unwrap();
-        let (file, running) = running(&folder, "dataCoord.gc.interval: 7\n");
+        let dir = tempfile::tempdir().unwrap();
+        let (file, running) = running(&dir, "dataCoord.gc.interval: 7\n");
         assert!(!running.is_outdated());
         for part in ["dataCoord.gc.", "dataCoord.gc.interval: 8\n"] {
             std::fs::write(&file, part).unwrap();

@@ -14,10 +14,10 @@ use super::parse::ValueError;
 use super::variables::{self, Variable, variable};
 use super::yaml::{self, Entry};
 
-/// Maximum of names in one warning; `quorate config check` lists all.
+/// Maximum number of names in one warning; `quorate config check` lists all.
 const NAMED_MAX: usize = 8;
 /// Minimum similarity of a suggested name.
-const LIKENESS_MIN: f64 = 0.6;
+const SIMILARITY_MIN: f64 = 0.6;
 
 /// A setting given on the command line.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -30,16 +30,16 @@ pub struct Override {
     pub value: String,
 }
 
-/// A setting with its value as text, for people.
+/// A setting with its value formatted for display.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Setting {
     /// Full name of the key.
     pub key: &'static str,
-    /// What it is set to; secrets are not shown.
+    /// The value, with secrets redacted.
     pub value: String,
     /// Where it was set.
     pub origin: Origin,
-    /// A changed value takes effect only after a restart.
+    /// Whether a change takes effect only after a restart.
     pub needs_restart: bool,
 }
 
@@ -54,7 +54,7 @@ pub struct Unused {
     pub reason: String,
 }
 
-/// A configuration, and what was found while reading it.
+/// A configuration, and the problems found while reading it.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Loaded {
     /// The settings.
@@ -63,7 +63,7 @@ pub struct Loaded {
     pub unused: Vec<Unused>,
     /// Errors that do not keep a replica from starting.
     pub tolerated: Vec<ConfigError>,
-    /// Settings of Milvus in the file that do not work with Quorate as its DataCoord.
+    /// Warnings about Milvus settings in the file that do not work with Quorate as the DataCoord.
     pub(super) conflicts: Vec<String>,
     pub(super) given: BTreeMap<&'static str, (String, Origin)>,
 }
@@ -71,7 +71,7 @@ pub struct Loaded {
 /// Reads the settings of a replica. `variables` are the process's environment.
 ///
 /// # Errors
-/// The first setting with which it can't start.
+/// The first error that prevents the replica from starting.
 pub fn load<V: Into<OsString>>(
     file: Option<&Path>,
     variables: impl IntoIterator<Item = (V, V)>,
@@ -91,7 +91,7 @@ pub fn load<V: Into<OsString>>(
     }
 }
 
-/// Reads settings to check them. Returns all errors, but not what is [missing](crate::config::prerequisites()).
+/// Reads the settings and returns all errors. It does not check for [missing prerequisites](crate::missing).
 pub fn read<V: Into<OsString>>(
     file: Option<&Path>,
     variables: impl IntoIterator<Item = (V, V)>,
@@ -126,12 +126,12 @@ pub(super) fn nearest<T>(name: &str, known: impl Iterator<Item = (String, T)>) -
                 what,
             )
         })
-        .filter(|(likeness, _)| *likeness >= LIKENESS_MIN)
+        .filter(|(similarity, _)| *similarity >= SIMILARITY_MIN)
         .max_by(|(a, _), (b, _)| a.total_cmp(b))
         .map(|(_, what)| what)
 }
 
-/// What a key of Milvus that we do not use does there.
+/// Describes what a key does in Milvus, if it is a Milvus key that Quorate does not use.
 fn in_milvus(name: &str) -> Option<&'static str> {
     milvus_keys().find_map(|(known, meaning)| (known == name).then_some(meaning))
 }
@@ -141,7 +141,7 @@ impl Loaded {
     pub fn settings(&self) -> impl Iterator<Item = Setting> {
         KEYS.iter().map(|key| {
             let (value, origin) = match self.given.get(key.name) {
-                Some((text, origin)) => (shown(key, text), origin.clone()),
+                Some((text, origin)) => (redacted(key, text), origin.clone()),
                 None => (
                     self.milvus_default(key)
                         .map_or_else(|| key.default_text(), str::to_owned),
@@ -157,7 +157,7 @@ impl Loaded {
         })
     }
 
-    /// The default that a key has only because Quorate is Milvus's DataCoord.
+    /// The Milvus-mode default of `key`, if that mode is enabled and the field is not set explicitly.
     fn milvus_default(&self, key: &Key) -> Option<&'static str> {
         let value = milvus::default_of(key.name)?;
         let mut changed = self.config.clone();
@@ -173,7 +173,7 @@ impl Loaded {
     fn apply_milvus_defaults(&mut self) {
         for key in KEYS.iter() {
             if let Some(value) = self.milvus_default(key) {
-                // It was read once already.
+                // `milvus_default` has already parsed this value successfully.
                 let _ = key.read(&mut self.config, value);
             }
         }
@@ -184,13 +184,13 @@ impl Loaded {
         [self.config.risky_settings(), self.conflicts.clone()].concat()
     }
 
-    /// The text that a key is set to; `None`: it has its default.
+    /// The text that `key` was set to, or `None` if it has its default.
     pub(super) fn text_of(&self, key: &Key) -> Option<&str> {
         let given = self.given.get(key.name);
         given.map(|(text, _)| text.as_str())
     }
 
-    /// What applies instead of a value out of range: what an earlier source has, or the default.
+    /// The value used instead of an out-of-range one: the value from another source, or the default.
     fn instead_of(&self, problem: &ConfigError) -> &str {
         let given = match problem {
             ConfigError::OutOfRange { key, .. } => self.given.get(key.as_str()),
@@ -199,7 +199,7 @@ impl Loaded {
         given.map_or("the default", |(text, _)| text.as_str())
     }
 
-    /// For the log: what is wrong or may not work, and what has no effect, in one line however much it is.
+    /// Warnings to log: tolerated errors, risky settings, and a single line for all ignored settings.
     pub fn warnings(&self) -> Vec<String> {
         let wrong = self.tolerated.iter();
         let mut warnings: Vec<String> = wrong
@@ -209,7 +209,7 @@ impl Loaded {
             })
             .collect();
         warnings.extend(self.risky_settings());
-        // Variables come first: they are more often a slip than keys in a file for Milvus.
+        // List variables first: they are more likely to be typos than the unused keys of a `milvus.yaml`.
         let is_variable = |unused: &&Unused| matches!(unused.origin, Origin::Variable(_));
         let variables = self.unused.iter().filter(is_variable);
         let others = self.unused.iter().filter(|unused| !is_variable(unused));
@@ -273,25 +273,25 @@ impl Loaded {
 
     fn read_variable(&mut self, name: &OsString, value: &OsString) -> Result<(), ConfigError> {
         match variables::read(name, value) {
-            // Docker Compose passes a variable that is not set as an empty text.
+            // Docker Compose passes an unset variable as an empty string, so errors are ignored.
             Variable::Setting(key, "") => {
                 let _ = self.set(Origin::Variable(variable(key.name)), key, "");
             }
             Variable::Setting(key, value) => {
                 return self.set(Origin::Variable(variable(key.name)), key, value);
             }
-            Variable::Garbled(key) => {
+            Variable::NotUtf8(key) => {
                 return Err(ConfigError::BadValue {
                     origin: Origin::Variable(variable(key.name)),
                     key: key.name.to_owned(),
                     problem: "the value is not UTF-8".to_owned(),
                 });
             }
-            Variable::StandsIn(key, value) if !self.given.contains_key(key.name) => {
+            Variable::Fallback(key, value) if !self.given.contains_key(key.name) => {
                 let origin = Origin::Variable(name.to_string_lossy().into_owned());
                 return self.set(origin, key, value);
             }
-            Variable::StandsIn(..) => {}
+            Variable::Fallback(..) => {}
             Variable::Unknown(name) => self.unused.push(unknown_variable(name)),
             Variable::Foreign => {}
         }
@@ -333,7 +333,7 @@ impl Loaded {
         self.conflicts.extend(conflict);
         match value {
             Some(value) if !is_ours && KEYS.iter().any(|key| key.name == name) => {
-                // Earlier releases ignored it, and an upgrade must not stop a replica.
+                // Earlier releases ignored this key, so an invalid value must not stop a replica after an upgrade.
                 return self
                     .read_key(origin, &name, &value)
                     .map_err(ConfigError::into_tolerated);
@@ -362,7 +362,7 @@ impl Loaded {
                 reason: "used by other programs".to_owned(),
             },
         };
-        // A section is named once, where it begins.
+        // Report each section once, at its first key.
         if !self.unused.iter().any(|known| known.name == unused.name) {
             self.unused.push(unused);
         }
@@ -389,8 +389,8 @@ fn unknown_variable(name: &str) -> Unused {
     }
 }
 
-/// A value without secrets.
-fn shown(key: &Key, value: &str) -> String {
+/// Returns `value` with secrets redacted.
+fn redacted(key: &Key, value: &str) -> String {
     if key.name.ends_with("secretKey") {
         return "(not shown)".to_owned();
     }

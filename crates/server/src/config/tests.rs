@@ -16,7 +16,7 @@ fn from_yaml(yaml: &str) -> Result<Loaded, ConfigError> {
     with(yaml, &[], &[])
 }
 
-/// Reads a file, with all errors in it.
+/// Reads `yaml` as a configuration file, and returns the settings and all errors.
 fn read_yaml(yaml: &str) -> (Loaded, Vec<ConfigError>) {
     let mut file = tempfile::NamedTempFile::new().unwrap();
     file.write_all(yaml.as_bytes()).unwrap();
@@ -24,7 +24,7 @@ fn read_yaml(yaml: &str) -> (Loaded, Vec<ConfigError>) {
     read(Some(file.path()), nothing, &[])
 }
 
-/// Settings from a file, variables and `--set`.
+/// Loads settings from a file, variables and `--set`.
 fn with(
     yaml: &str,
     variables: &[(&str, &str)],
@@ -203,7 +203,7 @@ fn what_has_no_effect_is_named_in_one_line() {
     let unnamed = format!("and {} more", milvus_keys().count() - 8);
     let line = warnings.iter().find(|line| line.contains(&unnamed));
     assert!(line.is_some_and(|line| line.len() < 2000), "{warnings:?}");
-    // On the command line it is no leftover of a file for Milvus.
+    // A Milvus key on the command line is an error, because it cannot be left over from a `milvus.yaml`.
     let error = with("", &[], &[("dataCoord.brokerTimeout", "5")]).unwrap_err();
     assert!(
         error.to_string().contains("has no effect in Quorate"),
@@ -333,7 +333,7 @@ fn a_replica_starts_with_a_value_out_of_range_and_goes_by_the_default() {
     assert_eq!(loaded.config.policy.plan.segment.rows_max, 7);
     let warning = &loaded.warnings()[0];
     assert!(warning.contains("; using 7 until"), "{warning}");
-    // No earlier release has accepted a value of the wrong kind, or such a proportion.
+    // No earlier release accepted a value of the wrong type or an out-of-range proportion.
     assert!(from_yaml("dataCoord.segment.maxBinlogFileNumber: none\n").is_err());
     assert!(from_yaml("dataCoord.segment.sealProportion: 1.5\n").is_err());
 }
@@ -374,7 +374,7 @@ proptest! {
         prop_assert_eq!(read, Ok(Some(whole << shift)));
     }
 
-    /// Any text is read or refused.
+    /// Arbitrary input is either parsed or rejected.
     #[test]
     fn no_value_and_no_file_panics(text in any::<String>(), bytes in any::<Vec<u8>>()) {
         for key in KEYS.iter() {
@@ -420,7 +420,7 @@ fn numbers_read_as_people_write_them() {
     }
 }
 
-/// The default that is shown reads as the value in force. In brackets are words for no value.
+/// Parsing the displayed default gives the actual default. Text in parentheses means that the key is unset.
 #[test]
 fn every_default_that_is_shown_is_the_one_in_force() {
     for key in KEYS.iter() {
@@ -437,7 +437,7 @@ fn every_default_that_is_shown_is_the_one_in_force() {
 
 #[test]
 fn a_key_names_one_setting_and_a_changed_value_is_seen_in_its_own_field() {
-    /// Every key takes one of these that is not its default.
+    /// For every key, at least one of these values is valid and differs from the default.
     const VALUES: &[&str] = &[
         "false",
         "true",
@@ -474,7 +474,7 @@ fn a_key_names_one_setting_and_a_changed_value_is_seen_in_its_own_field() {
     }
 }
 
-/// Writes a table of a document again from the code when UPDATE_DOCS=1, and compares them.
+/// Asserts that the document at `path` contains these tables. `UPDATE_DOCS=1` regenerates them first.
 fn assert_documented(path: &str, tables: &[(&str, Vec<String>)]) {
     let written = std::fs::read_to_string(path).unwrap();
     let text = tables.iter().fold(written, |text, (heading, rows)| {
@@ -487,7 +487,7 @@ fn assert_documented(path: &str, tables: &[(&str, Vec<String>)]) {
     assert_eq!(written, text, "{path}: run this test with UPDATE_DOCS=1");
 }
 
-/// The tables of `docs/config.md` are written from the rows of the keys; UPDATE_DOCS=1 writes them again.
+/// The tables of `docs/config.md` are generated from `KEYS`; `UPDATE_DOCS=1` regenerates them.
 #[test]
 fn the_documentation_has_every_key() {
     let row = |key: &Key| {
@@ -551,7 +551,7 @@ fn the_documentation_has_every_key_that_only_milvus_has() {
     assert_documented("../../docs/milvus-settings.md", &tables);
 }
 
-/// The same text with these rows in the table below this heading.
+/// Returns `text` with the rows of the table below `heading` replaced by `rows`.
 pub(crate) fn with_rows(text: &str, heading: &str, rows: impl Iterator<Item = String>) -> String {
     let (before, after) = text.split_once(heading).expect("the heading of the table");
     let is_row = |line: &&str| line.starts_with('|');

@@ -10,23 +10,20 @@ use quorate_rpc::{ServerTls, with_causes};
 use crate::ServerError;
 use crate::config::Config;
 
-/// TLS of the ports and connections of this replica.
+/// The TLS configuration of this replica's ports and outgoing connections.
 pub(crate) struct PortSecurity {
-    /// The peers' port; none: without TLS.
+    /// `None` if the peer port has no TLS.
     pub(crate) peer_port: Option<ServerTls>,
-    /// The clients' port; none: without TLS.
+    /// `None` if the client port has no TLS.
     pub(crate) client_port: Option<ServerTls>,
-    /// Connections to the peers' port of other replicas.
+    /// Options for connections to the peer ports of other replicas.
     pub(crate) peers: ChannelOptions,
-    /// Connections to data nodes, and to the client port of a leader below feature level 7.
+    /// Options for connections to data nodes, and to the client port of a leader below feature level 7.
     pub(crate) clients: ChannelOptions,
 }
 
 impl PortSecurity {
-    /// The same as [`read`](Self::read), with a warning in the log where there is no TLS.
-    ///
-    /// # Errors
-    /// Those of `read`.
+    /// Calls [`read`](Self::read), and logs a warning if TLS between replicas is disabled.
     pub(crate) fn load(config: &Config) -> Result<Self, ServerError> {
         if config.peer_insecure {
             tracing::warn!(
@@ -38,7 +35,7 @@ impl PortSecurity {
     }
 
     /// # Errors
-    /// TLS between replicas is neither set up nor switched off, or a file can't be used.
+    /// TLS between replicas is neither configured nor explicitly disabled, or a TLS file is missing or invalid.
     pub(crate) fn read(config: &Config) -> Result<Self, ServerError> {
         let peer = &config.peer_tls;
         let client = &config.client_tls;
@@ -47,7 +44,7 @@ impl PortSecurity {
                 ServerError::Security(format!("{section}: {}", with_causes(&error)))
             }
         };
-        let (peer_port, peer_calls) = if config.peer_insecure {
+        let (peer_port, peer_outgoing) = if config.peer_insecure {
             (None, None)
         } else if peer.cert.is_none() || peer.ca.is_none() {
             return Err(ServerError::Security(
@@ -61,11 +58,11 @@ impl PortSecurity {
                 false => ServerTls::for_peers_by_host(peer, &config.peer_common_names),
             };
             let port = port.map_err(in_section("quorate.peer.tls"))?;
-            let calls = port.client_tls();
-            (Some(port), Some(calls))
+            let outgoing = port.client_tls();
+            (Some(port), Some(outgoing))
         };
         let section = "quorate.client.tls";
-        let (client_port, client_calls) = if let Some(cert) = &client.cert {
+        let (client_port, client_outgoing) = if let Some(cert) = &client.cert {
             let mut authorities: Vec<&Path> = [&client.ca, &peer.ca, &config.client_server_ca]
                 .into_iter()
                 .filter_map(|path| path.as_deref())
@@ -73,11 +70,11 @@ impl PortSecurity {
             if authorities.is_empty() {
                 authorities.push(cert);
             }
-            // With roles, a caller can show a token instead of a certificate. One that shows neither has no role.
+            // With access control, a client may present a token instead of a certificate.
             let port = ServerTls::for_clients(client, &authorities, config.access.enabled);
             let port = port.map_err(in_section(section))?;
-            let calls = port.client_tls();
-            (Some(port), Some(calls))
+            let outgoing = port.client_tls();
+            (Some(port), Some(outgoing))
         } else {
             (None, None)
         };
@@ -90,8 +87,8 @@ impl PortSecurity {
         Ok(Self {
             peer_port,
             client_port,
-            peers: options(peer_calls),
-            clients: options(client_calls),
+            peers: options(peer_outgoing),
+            clients: options(client_outgoing),
         })
     }
 
@@ -102,7 +99,7 @@ impl PortSecurity {
         ports.map(|port| port.credentials().clone()).collect()
     }
 
-    /// Problems with certificates, present ones and those to come, for people.
+    /// Warnings about current and upcoming problems with the certificates.
     pub(crate) fn warnings(&self) -> Vec<String> {
         let mut warnings: Vec<_> = self
             .credentials()
@@ -123,7 +120,7 @@ mod tests {
 
     use super::*;
 
-    fn refusal(config: &Config) -> String {
+    fn load_error(config: &Config) -> String {
         match PortSecurity::load(config) {
             Ok(_) => panic!("it was accepted"),
             Err(error) => error.to_string(),
@@ -133,7 +130,7 @@ mod tests {
     #[test]
     fn without_certificates_a_replica_says_what_to_do() {
         let mut config = Config::default();
-        let text = refusal(&config);
+        let text = load_error(&config);
         assert!(
             text.contains("quorate certs") && text.contains("quorate.peer.insecure"),
             "{text}"
@@ -153,7 +150,7 @@ mod tests {
             },
             ..Config::default()
         };
-        let text = refusal(&config);
+        let text = load_error(&config);
         assert!(
             text.contains("quorate.peer.tls") && text.contains("/nowhere/cert.pem"),
             "{text}"

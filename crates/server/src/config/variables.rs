@@ -4,20 +4,20 @@ use std::ffi::OsStr;
 
 use super::keys::{KEYS, Key};
 
-/// Variables of ours that are read elsewhere: where the log is set up, and where an object store is opened.
+/// `QUORATE_*` variables that are not settings. Other code, such as the logger and the object store, reads them.
 const READ_ELSEWHERE: &[&str] = &["QUORATE_LOG", "QUORATE_BUG", "QUORATE_S3_ALLOW_HTTP"];
 
-/// What a variable is to a replica.
+/// The meaning of an environment variable.
 pub(super) enum Variable<'a> {
-    /// It sets this key.
+    /// The variable sets this key.
     Setting(&'static Key, &'a str),
-    /// It would set this key, but is not UTF-8.
-    Garbled(&'static Key),
-    /// Its value applies if this key is not set.
-    StandsIn(&'static Key, &'a str),
-    /// It begins like ours, but nothing reads it.
+    /// The variable names this key, but its value is not UTF-8.
+    NotUtf8(&'static Key),
+    /// The variable's value applies if this key is not set.
+    Fallback(&'static Key, &'a str),
+    /// The name starts with `QUORATE_`, but matches no setting.
     Unknown(&'a str),
-    /// It is no setting.
+    /// The variable is not a setting, and is ignored without a warning.
     Foreign,
 }
 
@@ -32,33 +32,33 @@ pub fn variable(key: &str) -> String {
     }
 }
 
-/// Whether this variable stands in for a key that is not set.
-fn stands_in(name: &str, key: &Key) -> bool {
+/// Whether the variable `name` supplies the value of `key` when that key is not set.
+fn is_fallback(name: &str, key: &Key) -> bool {
     key.unset == name
 }
 
-/// Whether a replica takes a setting from this variable, although it is named after no key.
+/// Whether this variable is the fallback for a setting that is not set. Such variables are not named after a key.
 pub fn is_stand_in(name: &OsStr) -> bool {
     let name = name.to_str();
-    name.is_some_and(|name| KEYS.iter().any(|key| stands_in(name, key)))
+    name.is_some_and(|name| KEYS.iter().any(|key| is_fallback(name, key)))
 }
 
 pub(super) fn read<'a>(name: &'a OsStr, value: &'a OsStr) -> Variable<'a> {
     let Some(name) = name.to_str().filter(|name| name.starts_with("QUORATE_")) else {
         return Variable::Foreign;
     };
-    if is_of_service(name, &value.to_string_lossy()) {
+    if is_service_link(name, &value.to_string_lossy()) {
         return Variable::Foreign;
     }
     if let Some(key) = KEYS.iter().find(|key| variable(key.name) == name) {
         return match value.to_str() {
             Some(value) => Variable::Setting(key, value),
-            None => Variable::Garbled(key),
+            None => Variable::NotUtf8(key),
         };
     }
-    if let Some(key) = KEYS.iter().find(|key| stands_in(name, key)) {
+    if let Some(key) = KEYS.iter().find(|key| is_fallback(name, key)) {
         let value = value.to_str().filter(|value| !value.is_empty());
-        return value.map_or(Variable::Foreign, |value| Variable::StandsIn(key, value));
+        return value.map_or(Variable::Foreign, |value| Variable::Fallback(key, value));
     }
     if READ_ELSEWHERE.contains(&name) {
         return Variable::Foreign;
@@ -66,16 +66,16 @@ pub(super) fn read<'a>(name: &'a OsStr, value: &'a OsStr) -> Variable<'a> {
     Variable::Unknown(name)
 }
 
-/// Kubernetes tells each container about the Services around it. One called `quorate-datacoord` gives
+/// Whether Kubernetes injected this variable to describe a Service. A Service named `quorate-datacoord` produces
 /// `QUORATE_DATACOORD_SERVICE_HOST`, `QUORATE_DATACOORD_PORT=tcp://10.0.0.7:13333`,
 /// `QUORATE_DATACOORD_PORT_13333_TCP_ADDR` and others.
-pub(super) fn is_of_service(name: &str, value: &str) -> bool {
-    let of_a_port = |rest: &str| rest.starts_with(|c: char| c.is_ascii_digit());
+pub(super) fn is_service_link(name: &str, value: &str) -> bool {
+    let is_port = |rest: &str| rest.starts_with(|c: char| c.is_ascii_digit());
     let is_url = ["tcp://", "udp://", "sctp://"]
         .iter()
         .any(|scheme| value.starts_with(scheme));
     name.ends_with("_SERVICE_HOST")
         || name.contains("_SERVICE_PORT")
-        || name.split("_PORT_").skip(1).any(of_a_port)
+        || name.split("_PORT_").skip(1).any(is_port)
         || (name.ends_with("_PORT") && is_url)
 }

@@ -7,21 +7,21 @@ use encoding_rs::{Encoding, UTF_8, UTF_16BE, UTF_16LE};
 use serde::de::{Deserialize, Deserializer, MapAccess, SeqAccess, Visitor};
 use serde_saphyr::Spanned;
 
-/// A key of the file with its sections, and its value.
+/// A key in the file, with its full dotted name and its value.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Entry {
     pub(super) name: String,
-    /// None: a list.
+    /// `None` if the value is a list.
     pub(super) value: Option<String>,
-    /// The values in a list.
+    /// The items, if the value is a list.
     pub(super) items: Vec<String>,
     pub(super) line: u64,
 }
 
-/// The entries of a file. Sections and keys without a value have none.
+/// Parses a file into entries. Sections, and keys without a value, produce no entry.
 ///
 /// # Errors
-/// Where the text is no YAML, and why.
+/// The file is not valid YAML. The message has the position and the cause.
 pub(super) fn entries(bytes: &[u8]) -> Result<Vec<Entry>, String> {
     let text = decode(bytes)?;
     let text = spaced(&text);
@@ -34,8 +34,7 @@ pub(super) fn entries(bytes: &[u8]) -> Result<Vec<Entry>, String> {
     Ok(entries)
 }
 
-/// Decodes a file by its byte-order mark. YAML begins with an ASCII character, so UTF-16 is recognised without a mark,
-/// too.
+/// Decodes a file by its byte-order mark. YAML starts with an ASCII character, so UTF-16 is also detected without one.
 fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, String> {
     let (encoding, mark) = Encoding::for_bom(bytes).unwrap_or(match bytes {
         [0, _, ..] => (UTF_16BE, 0),
@@ -53,25 +52,24 @@ fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, String> {
         })
 }
 
-/// Turns non-breaking spaces, which come with text that is copied from a web page, into spaces where a line is indented
-/// and after a colon.
+/// Replaces non-breaking spaces in indentation and after colons. Text copied from a web page often contains them.
 fn spaced(text: &str) -> Cow<'_, str> {
-    const HARD: char = '\u{a0}';
-    if !text.contains(HARD) {
+    const NBSP: char = '\u{a0}';
+    if !text.contains(NBSP) {
         return Cow::Borrowed(text);
     }
     let lines = text.split_inclusive('\n').map(|line| {
-        let inner = line.trim_start_matches([' ', HARD]);
+        let inner = line.trim_start_matches([' ', NBSP]);
         let indent = line[..line.len() - inner.len()].chars().count();
         " ".repeat(indent) + &inner.replace(": \u{a0}", ":  ").replace(":\u{a0}", ": ")
     });
     Cow::Owned(lines.collect())
 }
 
-/// The text with spaces for tabs, if lines are indented with tabs alone; `None` if there are no tabs.
+/// Converts tab indentation to spaces. Returns `None` if no line is indented with tabs.
 ///
 /// # Errors
-/// Tabs and spaces are mixed, so that nobody can know which lines belong together.
+/// Tabs and spaces are mixed, which makes the nesting ambiguous.
 fn untabbed(text: &str) -> Result<Option<String>, String> {
     let Some(at) = text.lines().position(|line| split(line).0.contains('\t')) else {
         return Ok(None);
@@ -89,7 +87,7 @@ fn untabbed(text: &str) -> Result<Option<String>, String> {
     Ok(Some(lines.collect()))
 }
 
-/// The indentation of a line, and its text.
+/// Splits a line into its indentation and the rest.
 fn split(line: &str) -> (&str, &str) {
     let rest = line.trim_start_matches([' ', '\t']);
     line.split_at(line.len() - rest.len())
@@ -133,7 +131,7 @@ fn flatten(name: String, node: Node, line: u64, entries: &mut Vec<Entry>) {
     });
 }
 
-/// A value without typographic quotes, which word processors put for plain ones and YAML does not know.
+/// Strips typographic quotes, which text editors may insert and YAML does not treat as quotes.
 fn unquoted(value: String) -> String {
     for (open, close) in [('“', '”'), ('‘', '’'), ('„', '“'), ('«', '»')] {
         let inner = value
@@ -252,7 +250,7 @@ mod tests {
         ] {
             let mut got = read(&bytes);
             if let Ok(entries) = &mut got {
-                // In the last file this key is on another line.
+                // In the "dotted names" case, this key is on a different line.
                 entries[0].2 = expected[0].2;
             }
             assert_eq!(got.as_ref(), Ok(&expected), "{how}");

@@ -9,10 +9,10 @@ use std::net::IpAddr;
 use http::{HeaderMap, HeaderValue, Response, StatusCode, Uri, header};
 use tonic::body::Body;
 
-/// What the paths begin with that such a page may call.
+/// The path prefix that cross-origin requests may use.
 const API: &str = "/api/v1/";
-/// How long a browser remembers, in seconds, that it may call.
-const REMEMBERED: &str = "600";
+/// How long a browser may cache a preflight response, in seconds.
+const MAX_AGE: &str = "600";
 
 const fn scheme(has_tls: bool) -> (&'static str, u16) {
     if has_tls {
@@ -22,9 +22,9 @@ const fn scheme(has_tls: bool) -> (&'static str, u16) {
     }
 }
 
-fn host_and_port(place: &Uri, default_port: u16) -> Option<(&str, u16)> {
-    let host = place.host()?.trim_start_matches('[').trim_end_matches(']');
-    Some((host, place.port_u16().unwrap_or(default_port)))
+fn host_and_port(uri: &Uri, default_port: u16) -> Option<(&str, u16)> {
+    let host = uri.host()?.trim_start_matches('[').trim_end_matches(']');
+    Some((host, uri.port_u16().unwrap_or(default_port)))
 }
 
 fn is_loopback(host: &str) -> bool {
@@ -34,14 +34,14 @@ fn is_loopback(host: &str) -> bool {
             .is_ok_and(|address: IpAddr| address.is_loopback())
 }
 
-/// Where pages of a replica at this address for clients come from. None if a browser's policy cannot name it.
+/// The origin of the console at `client_address`, or `None` if a Content-Security-Policy cannot express that address.
 pub(crate) fn origin_of(client_address: &str, has_tls: bool) -> Option<String> {
-    let may_have = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '-' | '_' | ':');
-    let is_named = !client_address.is_empty() && client_address.chars().all(may_have);
-    is_named.then(|| format!("{}://{client_address}", scheme(has_tls).0))
+    let is_allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '-' | '_' | ':');
+    let is_valid = !client_address.is_empty() && client_address.chars().all(is_allowed);
+    is_valid.then(|| format!("{}://{client_address}", scheme(has_tls).0))
 }
 
-/// Whether an `Origin` is that of a page from one of these addresses for clients. All names of this machine are equal.
+/// Whether `origin` matches one of the members' client `addresses`. All loopback hosts are treated as equal.
 fn is_origin_of(origin: &HeaderValue, addresses: &[String], has_tls: bool) -> bool {
     let (scheme, default_port) = scheme(has_tls);
     let Ok(page) = Uri::try_from(origin.as_bytes()) else {
@@ -62,8 +62,8 @@ fn is_origin_of(origin: &HeaderValue, addresses: &[String], has_tls: bool) -> bo
         })
 }
 
-/// The origin of the console of another replica that sends a request, if one does. `members` are all addresses for
-/// clients.
+/// Returns the request's origin if it is an API request from a member's console. `members` returns the client addresses
+/// of all members.
 pub(crate) fn console_elsewhere(
     uri: &Uri,
     headers: &HeaderMap,
@@ -76,32 +76,32 @@ pub(crate) fn console_elsewhere(
     (is_alone && is_origin_of(origin, &members(), has_tls)).then(|| origin.clone())
 }
 
-/// The answer to a browser that asks whether such a page may make a call.
+/// The response to a CORS preflight request from an allowed origin.
 pub(crate) fn preflight(origin: HeaderValue) -> Response<Body> {
-    let mut answer = Response::new(Body::empty());
-    *answer.status_mut() = StatusCode::NO_CONTENT;
-    let told = answer.headers_mut();
+    let mut response = Response::new(Body::empty());
+    *response.status_mut() = StatusCode::NO_CONTENT;
+    let headers = response.headers_mut();
     for (name, value) in [
         (header::ACCESS_CONTROL_ALLOW_METHODS, "GET, POST, DELETE"),
         (
             header::ACCESS_CONTROL_ALLOW_HEADERS,
             "authorization, content-type",
         ),
-        (header::ACCESS_CONTROL_MAX_AGE, REMEMBERED),
+        (header::ACCESS_CONTROL_MAX_AGE, MAX_AGE),
     ] {
-        told.insert(name, HeaderValue::from_static(value));
+        headers.insert(name, HeaderValue::from_static(value));
     }
-    readable(answer, origin)
+    readable(response, origin)
 }
 
-/// The answer to such a page, which may read it.
-pub(crate) fn readable(mut answer: Response<Body>, origin: HeaderValue) -> Response<Body> {
-    let told = answer.headers_mut();
-    told.insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, origin);
-    told.insert(header::VARY, HeaderValue::from_static("origin"));
-    let marks = HeaderValue::from_static("quorate-stale, quorate-stale-age-ms");
-    told.insert(header::ACCESS_CONTROL_EXPOSE_HEADERS, marks);
-    answer
+/// Adds the CORS headers that let a page from `origin` read the response.
+pub(crate) fn readable(mut response: Response<Body>, origin: HeaderValue) -> Response<Body> {
+    let headers = response.headers_mut();
+    headers.insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, origin);
+    headers.insert(header::VARY, HeaderValue::from_static("origin"));
+    let exposed = HeaderValue::from_static("quorate-stale, quorate-stale-age-ms");
+    headers.insert(header::ACCESS_CONTROL_EXPOSE_HEADERS, exposed);
+    response
 }
 
 #[cfg(test)]
@@ -144,7 +144,7 @@ mod tests {
         }
         assert!(is_let_in("https://host1:13333", status, true));
         assert!(is_let_in("https://host4", status, true));
-        // Whoever is between a browser and a replica can forge pages without TLS.
+        // Without TLS, an attacker on the network could forge a page from this origin.
         assert!(!is_let_in("http://host1:13333", status, true));
         assert!(!is_let_in("http://host1:13333", "/v3/kv/put", false));
         let drop = "/quorate.collection.v1.Collections/DropCollection";

@@ -2,7 +2,7 @@ use std::collections::BTreeSet;
 
 use super::*;
 
-/// Bytes that a browser fetches for the whole console.
+/// Limit on the compressed size of the whole console.
 const PACKED_BYTES_MAX: usize = 60_000;
 
 fn get(path: &str, headers: &[(HeaderName, &str)]) -> Option<Response<Bytes>> {
@@ -16,13 +16,13 @@ fn get(path: &str, headers: &[(HeaderName, &str)]) -> Option<Response<Bytes>> {
 fn the_console_is_small() {
     let fetched = FILES.iter().filter(|file| file.path != PAGE_OF_COMMAND);
     let size: usize = fetched
-        .map(|file| file.packed.as_ref().unwrap().len())
+        .map(|file| file.compressed.as_ref().unwrap().len())
         .sum();
     println!("the console has {size} packed bytes; at most {PACKED_BYTES_MAX} are allowed");
     assert!(size <= PACKED_BYTES_MAX, "{size} packed bytes");
 }
 
-/// The name that a line at the top of a module declares.
+/// The name that a top-level line of a module declares, if any.
 fn declared(line: &str) -> Option<&str> {
     let line = line.strip_prefix("export ").unwrap_or(line);
     let line = line.strip_prefix("async ").unwrap_or(line);

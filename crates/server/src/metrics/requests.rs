@@ -60,7 +60,7 @@ const CODES: [&str; 17] = [
     "Unauthenticated",
 ];
 
-/// The methods, by the numbers that stand for them.
+/// All API methods, indexed by ID, name and path.
 static METHODS: LazyLock<Methods> = LazyLock::new(Methods::new);
 
 struct Methods {
@@ -69,7 +69,7 @@ struct Methods {
     by_path: HashMap<&'static str, (MethodId, &'static Call)>,
 }
 
-/// A method, as a number that only this process knows.
+/// The index of a method in [`METHODS`]. It is valid only within this process.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct MethodId(u16);
 
@@ -81,7 +81,7 @@ impl Methods {
             by_path: HashMap::new(),
         };
         for call in Call::all() {
-            // Without its package: `/etcdserverpb.KV/Put` is `KV/Put`.
+            // Strip the package: `/etcdserverpb.KV/Put` becomes `KV/Put`.
             let name = call.path.rsplit('.').next().unwrap_or(call.path);
             let next = MethodId(u16::try_from(all.names.len()).unwrap_or(u16::MAX));
             let id = *all.by_name.entry(name).or_insert(next);
@@ -102,7 +102,7 @@ impl MethodId {
         METHODS.by_name.get(name).copied()
     }
 
-    /// Its name, such as `KV/Put`.
+    /// The method's name, such as `KV/Put`.
     pub(crate) fn name(self) -> &'static str {
         METHODS
             .names
@@ -119,7 +119,7 @@ struct MethodMetrics {
     seconds: OnceLock<HistogramSeries>,
 }
 
-/// The requests that clients have sent since this process started.
+/// Per-method counts and latencies of the client requests since this process started.
 #[derive(Debug)]
 pub(crate) struct RequestMetrics(Vec<MethodMetrics>);
 
@@ -143,7 +143,7 @@ impl RequestMetrics {
         methods.map(move |(id, method)| (MethodId(id), method.by_code.each_ref().map(load)))
     }
 
-    /// Each method's requests, and how many of them failed.
+    /// Each method's total and failed request counts.
     pub(crate) fn sums(&self) -> Vec<(MethodId, u64, u64)> {
         let sums = self.counts().map(|(id, [ok, failures @ ..])| {
             let failed: u64 = failures.iter().sum();
@@ -165,20 +165,20 @@ impl RequestMetrics {
         }
     }
 
-    /// Starts timing a request. `None`: the path is not a method for clients.
+    /// Starts timing a request. Returns `None` if `path` is not a client-facing method.
     pub(crate) fn start(self: &Arc<Self>, path: &str) -> Option<RequestTimer> {
         let (id, call) = *METHODS.by_path.get(path)?;
         Some(RequestTimer {
             metrics: self.clone(),
             id,
-            // A watch or a lock waits for as long as its client wants.
+            // Watches and locks stay open as long as the client wants, so their latency is not recorded.
             began: (!call.is_open_ended()).then(Instant::now),
             code: Some(Code::Cancelled),
         })
     }
 }
 
-/// Records a request when it is dropped: as canceled, unless it has finished.
+/// Records a request when dropped. The request counts as canceled unless `finish` was called.
 pub(crate) struct RequestTimer {
     metrics: Arc<RequestMetrics>,
     id: MethodId,
@@ -258,21 +258,22 @@ mod tests {
 
     const PUT: &str = "/etcdserverpb.KV/Put";
 
-    /// Calls and errors after a call with this header, which is answered with these.
+    /// Sends one request with the header `request_header`, responds with `response_headers`, and returns the total and
+    /// failed request counts.
     async fn counted(
-        asked: &'static str,
-        told: &'static [(&'static str, &'static str)],
+        request_header: &'static str,
+        response_headers: &'static [(&'static str, &'static str)],
     ) -> (u64, u64) {
         let counts = Arc::new(RequestMetrics::default());
         let inner = tower::service_fn(move |_: Request<Body>| async move {
-            let mut answer = Response::new(Body::empty());
-            for (name, value) in told {
-                answer.headers_mut().insert(*name, value.parse().unwrap());
+            let mut response = Response::new(Body::empty());
+            for (name, value) in response_headers {
+                response.headers_mut().insert(*name, value.parse().unwrap());
             }
-            Ok::<_, Infallible>(answer)
+            Ok::<_, Infallible>(response)
         });
         let request = Request::post(PUT)
-            .header(asked, "1")
+            .header(request_header, "1")
             .body(Body::empty())
             .unwrap();
         let service = MetricsLayer(counts.clone()).layer(inner);
@@ -284,8 +285,8 @@ mod tests {
         let put = MethodId::named("KV/Put").unwrap();
         assert_eq!(put.name(), "KV/Put");
         let sums = counts.sums();
-        let (_, calls, errors) = sums.iter().find(|(id, ..)| *id == put).unwrap();
-        (*calls, *errors)
+        let (_, requests, errors) = sums.iter().find(|(id, ..)| *id == put).unwrap();
+        (*requests, *errors)
     }
 
     #[tokio::test]

@@ -6,48 +6,47 @@ use quorate_rpc::slots::{GUESTS_MAX, RESERVED_MAX};
 
 use crate::config::Config;
 
-/// Connections to the peer port. Each other replica has four to nine. When all are in use, a replica that sends
-/// something gets a reserved one.
+/// Maximum connections to the peer port; each other replica opens four to nine. When all slots are in use, a replica
+/// that sends data gets a reserved slot.
 pub(crate) const PEERS_MAX: usize = 64;
-/// Connections of clients when the setting leaves the number to the limit of open files. An idle one takes
-/// some ten KB.
+/// Maximum client connections when `quorate.connections` is 0. An idle connection uses tens of kilobytes.
 const CLIENTS_MAX: usize = 16_384;
-/// Clients get at least these, whatever the limit of open files is.
+/// Client connections that are allowed however low the open file limit is.
 const CLIENTS_MIN: usize = 16;
-/// Databases: log, state, snapshot, and two that are being made, received or checked.
+/// Databases that can be open at once: log, state, snapshot, and two that are being built, received or verified.
 const DATABASES: usize = 5;
-/// The fewest open tables that a database can work with, and the most that are useful.
+/// Bounds on open tables per database: the minimum that it needs, and the maximum that is useful.
 const TABLES: (usize, usize) = (32, 4096);
-/// Everything else: write-ahead logs, calls to replicas, to some data nodes and to the object store, and connections that
-/// are being closed.
+/// Descriptors for everything else: WAL files, outgoing connections to replicas, to some data nodes and to the object
+/// store, and connections that are closing.
 const OTHERS: usize = 160;
 
 /// How the open files of this process are divided up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct FileBudget {
-    /// What the system allows.
+    /// The process's open file limit.
     pub(crate) limit: usize,
     /// Tables that each database may have open.
     pub(crate) tables: usize,
-    /// Connections of clients.
+    /// Maximum client connections.
     pub(crate) clients: usize,
 }
 
 impl FileBudget {
-    /// Divides up `limit` files. Clients get `asked` connections, or as many as there is room for when that is 0.
-    fn share(limit: usize, asked: usize) -> Self {
+    /// Divides up `limit` descriptors. Clients get up to `configured` connections; 0 means up to [`CLIENTS_MAX`].
+    fn share(limit: usize, configured: usize) -> Self {
         let tables = (limit / 16).clamp(TABLES.0, TABLES.1);
-        // Data nodes are called by the leader, and a larger cluster has more of them.
+        // The second `limit / 16` is for the leader's connections to data nodes, which grow with the cluster.
         let others = OTHERS
             + limit / 16
             + PEERS_MAX
             + quorate_rpc::health::CONNECTIONS_MAX
             + 3 * (RESERVED_MAX + GUESTS_MAX);
-        let room = limit.saturating_sub(tables * DATABASES + others);
-        let room = room.max(CLIENTS_MIN);
-        let clients = match asked {
-            0 => room.min(CLIENTS_MAX),
-            asked => room.min(asked),
+        let available = limit.saturating_sub(tables * DATABASES + others);
+        let available = available.max(CLIENTS_MIN);
+        let clients = match configured {
+            0 => available.min(CLIENTS_MAX),
+            configured => available.min(configured),
         };
         Self {
             limit,
@@ -56,7 +55,7 @@ impl FileBudget {
         }
     }
 
-    /// Raises the limit as far as possible, and logs the result.
+    /// Raises the open file limit as far as possible, divides it up, and logs the result.
     pub(crate) fn take(config: &Config) -> Self {
         let files = Self::share(quorate_rpc::files::raise_limit(), config.connections);
         let Self { limit, clients, .. } = files;
@@ -71,7 +70,7 @@ impl FileBudget {
         files
     }
 
-    /// The seats for connections to the clients' port.
+    /// The connection slots of the client port.
     pub(crate) fn connection_slots(&self) -> ConnectionSlots {
         let Self { limit, clients, .. } = self;
         ConnectionSlots::new(

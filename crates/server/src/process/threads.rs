@@ -1,6 +1,6 @@
 //! The Tokio runtimes of a replica (`docs/adr/0023-data-nodes-have-their-own-threads.md`).
 //!
-//! The runtime in which [`run`](super::run) is called serves Raft: openraft, the peer connections, the peer port and
+//! The runtime in which [`run`](crate::run) is called serves Raft: openraft, the peer connections, the peer port and
 //! the health port. Client requests run in a second runtime, so a CPU-heavy request cannot delay Raft's heartbeats. The
 //! DataCoord's loops and the connections of data nodes run in a third, so writers do not queue behind them. A fourth
 //! responds to the health checks of sidecars.
@@ -21,38 +21,38 @@ use crate::metrics;
 
 /// The environment variable that overrides the thread count of [`for_calls`].
 pub const WORKERS: &str = "TOKIO_WORKER_THREADS";
-/// How long unfinished calls may take at the end.
+/// How long shutdown waits for a runtime's unfinished tasks.
 const STOP_TIMEOUT: Duration = Duration::from_secs(1);
 /// Time between two samples of a runtime's queueing delay.
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(100);
 /// Periodic requests that only data nodes send.
-const OF_DATA_NODES: [&str; 3] = [
+const NODE_METHODS: [&str; 3] = [
     "/quorate.node.v1.Nodes/Heartbeat",
     "/milvus.proto.data.DataCoord/ReportDataNodeTtMsgs",
     "/milvus.proto.data.DataCoord/UpdateChannelCheckpoint",
 ];
 
-fn processors() -> usize {
+fn cpu_count() -> usize {
     std::thread::available_parallelism().map_or(1, usize::from)
 }
 
-/// Threads for Raft. With more threads than idle CPUs, an entry passes from one to the next and waits each time.
+/// Thread count of the Raft runtime. With more threads than idle CPUs, every handoff of an entry waits for a CPU.
 pub fn for_raft() -> usize {
-    if processors() < 4 { 1 } else { 2 }
+    if cpu_count() < 4 { 1 } else { 2 }
 }
 
-/// Threads for requests: one CPU is left for the log's writer, RocksDB and snapshot reads, which have
-/// threads of their own.
+/// Thread count of the request runtime. It leaves one CPU for the log writer, RocksDB and snapshot reads, which have
+/// their own threads.
 pub fn for_calls() -> usize {
-    processors().saturating_sub(1).max(1)
+    cpu_count().saturating_sub(1).max(1)
 }
 
-/// Threads for the loops and for data nodes.
+/// Thread count of the runtime for the DataCoord's loops and data node connections.
 fn for_background() -> usize {
-    (processors() / 2).max(1)
+    (cpu_count() / 2).max(1)
 }
 
-/// Where a replica spawns its tasks.
+/// Handles to the runtimes on which a replica spawns its tasks.
 #[derive(Clone, Debug)]
 pub(crate) struct Handles {
     pub(crate) raft: Handle,
@@ -62,10 +62,10 @@ pub(crate) struct Handles {
 }
 
 impl Handles {
-    /// Moves a connection to the background runtime once a request shows that it is a data node's. Another replica's
-    /// connection stays, because it also carries the requests of writers.
+    /// Moves a connection to the background runtime once a request shows that it comes from a data node. A connection
+    /// from another replica is not moved, because it also carries forwarded client requests.
     pub(crate) fn place(&self, request: &http::Request<Body>) {
-        if OF_DATA_NODES.contains(&request.uri().path())
+        if NODE_METHODS.contains(&request.uri().path())
             && !is_from_replica(request)
             && let Some(caller) = request.extensions().get::<Caller>()
         {
@@ -73,7 +73,7 @@ impl Handles {
         }
     }
 
-    /// Records how long a task that is ready waits for the threads of each runtime.
+    /// Samples how long a ready task waits for a thread in the Raft, request and background runtimes.
     pub(crate) async fn sample_delays(&self) -> Infallible {
         let mut samplers = JoinSet::new();
         let runtimes = [&self.raft, &self.requests, &self.background];
@@ -94,7 +94,7 @@ async fn sample_delay(threads: &'static str) -> Infallible {
     }
 }
 
-/// The runtimes beside Raft's. Dropping this ends their tasks.
+/// All runtimes except Raft's. Dropping this cancels their tasks.
 pub(crate) struct Runtimes {
     requests: OwnRuntime,
     background: OwnRuntime,
@@ -103,15 +103,15 @@ pub(crate) struct Runtimes {
 
 impl Runtimes {
     pub(crate) fn start() -> io::Result<Self> {
-        let calls = std::env::var_os(WORKERS).is_none().then(for_calls);
+        let workers = std::env::var_os(WORKERS).is_none().then(for_calls);
         Ok(Self {
-            requests: OwnRuntime::start("calls", calls)?,
+            requests: OwnRuntime::start("calls", workers)?,
             background: OwnRuntime::start("background", Some(for_background()))?,
             probes: OwnRuntime::start("probes", Some(1))?,
         })
     }
 
-    /// Their handles, and that of the current runtime as Raft's.
+    /// Returns handles to these runtimes, and to the current runtime as Raft's.
     pub(crate) fn handles(&self) -> Handles {
         Handles {
             raft: Handle::current(),
@@ -129,7 +129,7 @@ struct OwnRuntime {
 }
 
 impl OwnRuntime {
-    /// Without a number of `threads`, Tokio reads it from [`WORKERS`].
+    /// If `threads` is `None`, Tokio reads the thread count from [`WORKERS`].
     fn start(name: &str, threads: Option<usize>) -> io::Result<Self> {
         let mut builder = Builder::new_multi_thread();
         if let Some(threads) = threads {
@@ -144,12 +144,12 @@ impl OwnRuntime {
 }
 
 impl Drop for OwnRuntime {
-    /// Waits a little: unfinished tasks use the databases, which must not be closed first.
+    /// Waits up to [`STOP_TIMEOUT`] for unfinished tasks, because they use the databases, which are closed afterwards.
     fn drop(&mut self) {
         if let Some(runtime) = self.runtime.take() {
-            // One runtime must not be waited for on a thread of another.
-            let ending = std::thread::spawn(move || runtime.shutdown_timeout(STOP_TIMEOUT));
-            let _ = ending.join();
+            // Tokio does not allow a blocking shutdown from within another runtime.
+            let shutdown = std::thread::spawn(move || runtime.shutdown_timeout(STOP_TIMEOUT));
+            let _ = shutdown.join();
         }
     }
 }
@@ -162,7 +162,7 @@ mod tests {
 
     #[test]
     fn the_requests_of_data_nodes_are_methods_of_the_api() {
-        for path in OF_DATA_NODES {
+        for path in NODE_METHODS {
             assert!(Call::all().iter().any(|call| call.path == path), "{path}");
         }
     }

@@ -23,19 +23,18 @@ pub use process::run;
 
 /// The first command-line argument of the watchdog process.
 pub const SUBCOMMAND: &str = "watchdog";
-/// Longest time without a heartbeat.
+/// The watchdog closes the client connections after this long without a heartbeat.
 const SILENCE_MAX: Duration = Duration::from_secs(2);
-/// Time between two heartbeats.
-const SIGN_INTERVAL: Duration = Duration::from_millis(250);
+const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(250);
 
-/// The second process. It ends when this value is dropped, or when this process ends.
+/// A handle to the watchdog process, which exits when this value is dropped or the main process exits.
 pub(crate) struct Watchdog {
-    line: OwnedFd,
+    control: OwnedFd,
     _process: Child,
 }
 
 impl Watchdog {
-    /// Starts the second process. If that fails, the log says so, and the ports are served all the same.
+    /// Starts the watchdog process. On failure, logs a warning and returns `None`; the replica runs without a watchdog.
     pub(crate) fn start() -> Option<Arc<Self>> {
         let started = Self::spawn().inspect_err(|error| {
             tracing::warn!(%error, "failed to start the watchdog: if this replica hangs, etcd clients will keep waiting for it");
@@ -44,30 +43,30 @@ impl Watchdog {
     }
 
     fn spawn() -> io::Result<Self> {
-        let (line, other_end) = pair()?;
+        let (control, other_end) = pair()?;
         let process = Command::new("/proc/self/exe")
             .arg0("quorate")
             .arg(SUBCOMMAND)
-            // It needs none of the environment's secrets.
+            // The environment may contain secrets, and the watchdog needs nothing from it.
             .env_clear()
             .stdin(Stdio::from(other_end))
             .stdout(Stdio::null())
             .kill_on_drop(true)
             .spawn()?;
         Ok(Self {
-            line,
+            control,
             _process: process,
         })
     }
 
-    /// Sends heartbeats until the second process has ended.
+    /// Sends heartbeats until the watchdog process exits.
     pub(crate) async fn send_heartbeats(self: Arc<Self>) {
-        let mut signs = tokio::time::interval(SIGN_INTERVAL);
-        signs.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut ticks = tokio::time::interval(HEARTBEAT_INTERVAL);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let (mut last_sent, mut last_stall) = (Instant::now(), Duration::ZERO);
         loop {
-            signs.tick().await;
-            if let Err(error) = tell(&self.line, None) {
+            ticks.tick().await;
+            if let Err(error) = send_heartbeat(&self.control, None) {
                 tracing::warn!(%error, "the watchdog exited: if this replica hangs, etcd clients will keep waiting for it");
                 return;
             }
@@ -75,21 +74,21 @@ impl Watchdog {
             if stalled > SILENCE_MAX / 2 {
                 last_stall = stalled;
             }
-            if let Some(connections) = closed_connections(&self.line) {
+            if let Some(connections) = closed_connections(&self.control) {
                 tracing::warn!(connections, stalled = ?last_stall, "this process stalled, and the watchdog closed its client connections");
             }
         }
     }
 
-    /// Gives the second process a caller's socket. Without it, this connection stays open when the first one hangs.
-    pub(crate) fn add_connection(&self, caller: BorrowedFd<'_>) {
-        if let Err(error) = tell(&self.line, Some(caller)) {
+    /// Passes a client's socket to the watchdog process. If that fails, the connection stays open during a hang.
+    pub(crate) fn add_connection(&self, client: BorrowedFd<'_>) {
+        if let Err(error) = send_heartbeat(&self.control, Some(client)) {
             tracing::debug!(%error, "failed to register a connection with the watchdog");
         }
     }
 }
 
-/// Two connected sockets that keep messages apart.
+/// Creates a socket pair that preserves message boundaries.
 fn pair() -> io::Result<(OwnedFd, OwnedFd)> {
     let family = AddressFamily::UNIX;
     Ok(socketpair(
@@ -100,24 +99,25 @@ fn pair() -> io::Result<(OwnedFd, OwnedFd)> {
     )?)
 }
 
-/// How many connections the second process has closed, if it has reported any since the last call.
-fn closed_connections(line: &OwnedFd) -> Option<u64> {
+/// The number of connections that the watchdog process has closed, if it has sent a new report.
+fn closed_connections(control: &OwnedFd) -> Option<u64> {
     let mut count = [0; 8];
-    let (_, bytes) = recv(line, &mut count, RecvFlags::DONTWAIT).ok()?;
+    let (_, bytes) = recv(control, &mut count, RecvFlags::DONTWAIT).ok()?;
     (bytes == count.len()).then(|| u64::from_le_bytes(count))
 }
 
-/// Sends a heartbeat, with a caller's socket or without. Never waits: a full buffer has heartbeats enough.
-fn tell(line: &OwnedFd, caller: Option<BorrowedFd<'_>>) -> io::Result<()> {
+/// Sends a heartbeat, optionally with a client's socket, without blocking. If the buffer is full, a plain heartbeat is
+/// dropped, because others are already queued.
+fn send_heartbeat(control: &OwnedFd, client: Option<BorrowedFd<'_>>) -> io::Result<()> {
     let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
-    let mut beside = SendAncillaryBuffer::new(&mut space);
-    if let Some(caller) = &caller {
-        let caller = std::slice::from_ref(caller);
-        beside.push(SendAncillaryMessage::ScmRights(caller));
+    let mut ancillary = SendAncillaryBuffer::new(&mut space);
+    if let Some(client) = &client {
+        let client = std::slice::from_ref(client);
+        ancillary.push(SendAncillaryMessage::ScmRights(client));
     }
     let flags = SendFlags::DONTWAIT | SendFlags::NOSIGNAL;
-    match sendmsg(line, &[IoSlice::new(&[1])], &mut beside, flags) {
-        Err(rustix::io::Errno::AGAIN) if caller.is_none() => Ok(()),
+    match sendmsg(control, &[IoSlice::new(&[1])], &mut ancillary, flags) {
+        Err(rustix::io::Errno::AGAIN) if client.is_none() => Ok(()),
         sent => Ok(sent.map(drop)?),
     }
 }

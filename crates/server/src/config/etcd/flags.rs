@@ -3,17 +3,17 @@
 /// What Quorate does with a flag.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Effect {
-    /// It takes effect, as described.
+    /// The flag takes effect as the text describes.
     Mapped(&'static str),
-    /// It is accepted and has no effect, for this reason.
+    /// The flag is accepted but has no effect; the text gives the reason.
     Ignored(&'static str),
     /// The replica does not start, unless the flag is a switch that is off.
     Rejected {
         /// What to do instead.
         instead: &'static str,
-        /// Values that ask for what Quorate does anyway.
+        /// Values that are accepted, because they match what Quorate does anyway.
         harmless: &'static [&'static str],
-        /// It has no effect in etcd either if no port uses TLS.
+        /// Whether the flag is rejected only if a port uses TLS. Without TLS, etcd ignores it too.
         only_with_tls: bool,
     },
 }
@@ -21,11 +21,11 @@ pub enum Effect {
 /// A flag of etcd.
 #[derive(Clone, Copy, Debug)]
 pub struct Flag {
-    /// With two dashes.
+    /// The name, including the two leading dashes.
     pub name: &'static str,
-    /// It needs no value.
+    /// Whether the flag is a boolean that needs no value.
     pub is_switch: bool,
-    /// What Quorate does with it.
+    /// What Quorate does with the flag.
     pub effect: Effect,
 }
 
@@ -45,7 +45,7 @@ impl Flag {
         }
     }
 
-    /// Its effect as one word, and the details.
+    /// Returns a short label for the flag's effect, and the details.
     pub fn describe(&self) -> (&'static str, String) {
         match self.effect {
             Effect::Mapped(text) => ("mapped", text.to_owned()),
@@ -124,7 +124,7 @@ const MONITORING: &str = "Quorate has its own metrics, and no profiler or tracin
 const UNUSED: &str = "belongs to a feature that Quorate does not have";
 const FSYNC: &str = "Quorate always syncs its log";
 
-/// Every flag of etcd 3.5, those of 3.6 that kubeadm uses, and two of Quorate's own.
+/// Every flag of etcd 3.5, the 3.6 flags that kubeadm uses, and two of Quorate's own.
 #[rustfmt::skip]
 pub static FLAGS: &[Flag] = &[
     mapped("--name", "`quorate.name`"),

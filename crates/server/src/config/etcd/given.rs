@@ -14,15 +14,15 @@ use crate::config::{Override, variables, yaml};
 #[derive(Default)]
 pub(super) struct Given {
     values: BTreeMap<&'static str, String>,
-    /// Variables and keys of the file that name no flag. etcd starts despite them.
+    /// Variables and file keys that match no flag. As in etcd, they are not errors.
     pub(super) unknown: Vec<String>,
     /// Flags and variables that the file has replaced.
     pub(super) replaced: Vec<&'static str>,
-    /// From `--set`.
+    /// Quorate settings given with `--set`.
     pub(super) own_settings: Vec<Override>,
 }
 
-/// The flag with this name, which has no leading dashes.
+/// Looks up a flag by its name without leading dashes.
 fn find(name: &str) -> Option<&'static Flag> {
     let name = match name {
         "h" => "help",
@@ -47,10 +47,10 @@ fn utf8(word: &OsString) -> Result<&str> {
     word.to_str().ok_or_else(problem)
 }
 
-/// The flag's name for a key of the configuration file, where TLS settings are in two sections.
+/// Maps a key of etcd's configuration file to a flag name. The file nests its TLS settings in two sections.
 fn flag_of_key(key: &str) -> String {
     match key.split_once('.') {
-        // The second exists only in the file, and is rejected for the same reason.
+        // `allowed-cn` has no flag of its own, and is rejected for the same reason as `allowed-hostname`.
         Some(("client-transport-security", "allowed-hostname" | "allowed-cn")) => {
             "client-cert-allowed-hostname".to_owned()
         }
@@ -64,7 +64,7 @@ fn flag_of_key(key: &str) -> String {
 }
 
 impl Given {
-    /// Go's syntax: one or two dashes, and a value after `=` or, except for a switch, in the next argument.
+    /// Parses Go's flag syntax: one or two dashes, and a value after `=` or, except for a switch, in the next argument.
     pub(super) fn from_arguments(arguments: &[OsString]) -> Result<Self> {
         let mut given = Self::default();
         let mut words = arguments.iter();
@@ -111,7 +111,7 @@ impl Given {
         Ok(given)
     }
 
-    /// Adds the flags that the command line does not set.
+    /// Adds the flags that `ETCD_*` variables set, unless the command line already sets them.
     pub(super) fn add_variables(&mut self, all: &[(OsString, OsString)]) -> Result<()> {
         for (name, value) in all {
             let Some((name, suffix)) = name
@@ -121,7 +121,7 @@ impl Given {
                 continue;
             };
             let flag = find(&suffix.to_lowercase().replace('_', "-"));
-            // Images set ETCD_VERSION to a version number.
+            // Container images set `ETCD_VERSION` to a version number, which must not be read as `--version`.
             match flag.filter(|flag| {
                 !["--version", "--help", "--set", "--print-settings"].contains(&flag.name)
             }) {
@@ -131,13 +131,13 @@ impl Given {
                         .entry(flag.name)
                         .or_insert_with(|| value.to_owned());
                 }
-                // Bitnami's image enables authentication with it.
+                // Bitnami's image uses this variable to enable authentication.
                 None if suffix.starts_with("ROOT_PASSWORD") && !value.is_empty() => {
                     return fail(format!(
                         "{name} is not supported: Quorate has tokens instead of etcd's users; see docs/security.md"
                     ));
                 }
-                None if variables::is_of_service(name, &value.to_string_lossy()) => {}
+                None if variables::is_service_link(name, &value.to_string_lossy()) => {}
                 None => self.unknown.push(name.escape_debug().to_string()),
             }
         }
@@ -178,7 +178,7 @@ impl Given {
         Ok(())
     }
 
-    /// A flag's value. An empty one counts as none.
+    /// A flag's value, or `None` if it is unset or empty.
     pub(super) fn get(&self, flag: &str) -> Option<&str> {
         let value = self.values.get(flag)?.trim();
         (!value.is_empty()).then_some(value)
@@ -213,7 +213,7 @@ impl Given {
     }
 }
 
-/// A duration such as `1h30m`, or a bare number of `unit`.
+/// Parses a duration such as `1h30m`, or a plain number in `unit`.
 pub(super) fn duration(flag: &str, text: &str, unit: Duration) -> Result<Duration> {
     let duration = match text.parse::<u64>() {
         Ok(count) => {

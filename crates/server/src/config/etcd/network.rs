@@ -1,7 +1,7 @@
 //! Translates etcd's URLs, TLS flags and static bootstrap.
 //!
-//! etcd has no counterpart of the client port, so its API is served on the etcd port. The client port and the health
-//! port that the flags do not name are on loopback.
+//! etcd has no equivalent of Quorate's client port, so that port's API is also served on the etcd port. The client port
+//! listens on loopback, as does the health port unless `--listen-metrics-urls` is set.
 
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -66,7 +66,7 @@ impl Url {
         })
     }
 
-    /// Whether only this machine can connect to it.
+    /// Whether the address is loopback or a wildcard, so that other machines cannot connect to it.
     fn is_local(&self) -> bool {
         is_wildcard(&self.address)
             || self
@@ -97,7 +97,7 @@ impl Urls {
         }
     }
 
-    /// The first that other machines can reach, or else the first.
+    /// The first URL that other machines can reach, or the first URL if there is none.
     fn reachable(&self) -> &Url {
         self.all
             .iter()
@@ -115,7 +115,7 @@ impl Urls {
     }
 }
 
-/// Whether a port uses TLS.
+/// Whether the client or peer listen URLs use TLS.
 pub(super) fn has_tls(given: &Given) -> bool {
     let mut urls = [LISTEN_CLIENT, LISTEN_PEER]
         .into_iter()
@@ -173,7 +173,7 @@ pub(super) fn translate(given: &Given, name: &str, out: &mut Translation) -> Res
     peer_tls(given, listen_peer.has_tls, out)
 }
 
-/// The peer URL of this member, and those of all members.
+/// Returns this member's peer URL, and the peer URLs of all members.
 fn members(given: &Given, name: &str, listen: &Url) -> Result<(Url, Vec<Url>)> {
     let advertised = given
         .get(ADVERTISE_PEER)

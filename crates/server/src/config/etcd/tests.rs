@@ -210,7 +210,7 @@ fn every_flag_that_is_not_mapped_is_listed_as_ignored_or_fails() {
     }
 }
 
-/// UPDATE_DOCS=1 writes the table again.
+/// `UPDATE_DOCS=1` regenerates the table.
 #[test]
 fn the_documentation_has_every_flag() {
     let path = "../../docs/etcd-flags.md";

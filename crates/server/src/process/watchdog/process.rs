@@ -13,28 +13,28 @@ use rustix::net::{RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, SendFlag
 
 use super::SILENCE_MAX;
 
-/// How long it waits for a message before it checks the time.
-const LOOK: Timespec = Timespec {
+/// How long to wait for a message before checking whether the heartbeat is overdue.
+const POLL_TIMEOUT: Timespec = Timespec {
     tv_sec: 0,
     tv_nsec: 100_000_000,
 };
-const AT_ONCE: Timespec = Timespec {
+const NO_WAIT: Timespec = Timespec {
     tv_sec: 0,
     tv_nsec: 0,
 };
-/// Time between two checks for ended connections.
+/// Time between two checks for closed connections.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 
-/// What the first process has sent.
-enum PeerReport {
+/// The result of waiting for a message from the main process.
+enum Message {
     Nothing,
-    /// A heartbeat, perhaps with a caller's socket.
-    Life(Option<OwnedFd>),
-    /// The first process is gone.
-    End,
+    /// A heartbeat, optionally with a client's socket.
+    Heartbeat(Option<OwnedFd>),
+    /// The main process has exited.
+    Exited,
 }
 
-/// Runs the second process until the first one ends. Standard input is connected to the first one.
+/// Runs the watchdog until the main process exits. Standard input must be a socket connected to the main process.
 pub fn run() -> ExitCode {
     match watch(&io::stdin(), SILENCE_MAX) {
         Ok(()) => ExitCode::SUCCESS,
@@ -42,70 +42,69 @@ pub fn run() -> ExitCode {
     }
 }
 
-fn watch(line: &impl AsFd, silence_max: Duration) -> io::Result<()> {
-    let mut callers: Vec<TcpStream> = Vec::new();
-    let (mut lived, mut swept) = (Instant::now(), Instant::now());
+fn watch(control: &impl AsFd, silence_max: Duration) -> io::Result<()> {
+    let mut clients: Vec<TcpStream> = Vec::new();
+    let (mut last_heartbeat, mut last_sweep) = (Instant::now(), Instant::now());
     loop {
-        match listen(line)? {
-            PeerReport::Nothing => {}
-            PeerReport::Life(caller) => {
-                lived = Instant::now();
-                callers.extend(caller.map(TcpStream::from));
+        match receive(control)? {
+            Message::Nothing => {}
+            Message::Heartbeat(client) => {
+                last_heartbeat = Instant::now();
+                clients.extend(client.map(TcpStream::from));
             }
-            PeerReport::End => return Ok(()),
+            Message::Exited => return Ok(()),
         }
-        if lived.elapsed() > silence_max && !callers.is_empty() {
-            // The first process logs it when it continues.
-            let count = (callers.len() as u64).to_le_bytes();
-            let _ = send(line, &count, SendFlags::DONTWAIT | SendFlags::NOSIGNAL);
-            for caller in callers.drain(..) {
-                // The connection may have ended already.
-                let _ = caller.shutdown(Shutdown::Both);
+        if last_heartbeat.elapsed() > silence_max && !clients.is_empty() {
+            // The main process logs the count when it resumes.
+            let count = (clients.len() as u64).to_le_bytes();
+            let _ = send(control, &count, SendFlags::DONTWAIT | SendFlags::NOSIGNAL);
+            for client in clients.drain(..) {
+                // The connection may already be closed.
+                let _ = client.shutdown(Shutdown::Both);
             }
-        } else if swept.elapsed() > SWEEP_INTERVAL {
-            forget_the_gone(&mut callers);
-            swept = Instant::now();
+        } else if last_sweep.elapsed() > SWEEP_INTERVAL {
+            remove_closed(&mut clients);
+            last_sweep = Instant::now();
         }
     }
 }
 
-fn listen(line: &impl AsFd) -> io::Result<PeerReport> {
-    let mut look = [PollFd::new(line, PollFlags::IN)];
-    match poll(&mut look, Some(&LOOK)) {
-        Ok(0) | Err(Errno::INTR) => return Ok(PeerReport::Nothing),
+fn receive(control: &impl AsFd) -> io::Result<Message> {
+    let mut fd = [PollFd::new(control, PollFlags::IN)];
+    match poll(&mut fd, Some(&POLL_TIMEOUT)) {
+        Ok(0) | Err(Errno::INTR) => return Ok(Message::Nothing),
         Ok(_) => {}
         Err(error) => return Err(error.into()),
     }
-    let mut sign = [0];
+    let mut payload = [0];
     let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
-    let mut beside = RecvAncillaryBuffer::new(&mut space);
-    let mut parts = [IoSliceMut::new(&mut sign)];
-    let heard = recvmsg(line, &mut parts, &mut beside, RecvFlags::CMSG_CLOEXEC)?;
-    if heard.bytes == 0 {
-        return Ok(PeerReport::End);
+    let mut ancillary = RecvAncillaryBuffer::new(&mut space);
+    let mut parts = [IoSliceMut::new(&mut payload)];
+    let received = recvmsg(control, &mut parts, &mut ancillary, RecvFlags::CMSG_CLOEXEC)?;
+    if received.bytes == 0 {
+        return Ok(Message::Exited);
     }
-    // `None` also if this process could take no further socket.
-    let caller = beside.drain().find_map(|message| match message {
+    // Also `None` if this process has run out of file descriptors.
+    let client = ancillary.drain().find_map(|message| match message {
         RecvAncillaryMessage::ScmRights(mut sockets) => sockets.next(),
         _ => None,
     });
-    Ok(PeerReport::Life(caller))
+    Ok(Message::Heartbeat(client))
 }
 
-/// Drops connections that have ended.
-fn forget_the_gone(callers: &mut Vec<TcpStream>) {
-    let looks = callers
+fn remove_closed(clients: &mut Vec<TcpStream>) {
+    let fds = clients
         .iter()
-        .map(|caller| PollFd::new(caller, PollFlags::empty()));
-    let mut looks: Vec<PollFd<'_>> = looks.collect();
-    if poll(&mut looks, Some(&AT_ONCE)).is_err() {
+        .map(|client| PollFd::new(client, PollFlags::empty()));
+    let mut fds: Vec<PollFd<'_>> = fds.collect();
+    if poll(&mut fds, Some(&NO_WAIT)).is_err() {
         return;
     }
-    let gone = PollFlags::HUP | PollFlags::ERR;
-    let are_gone = looks.iter().map(|look| look.revents().intersects(gone));
-    let are_gone: Vec<bool> = are_gone.collect();
-    let mut are_gone = are_gone.into_iter();
-    callers.retain(|_| !are_gone.next().unwrap_or(false));
+    let closed = PollFlags::HUP | PollFlags::ERR;
+    let are_closed = fds.iter().map(|fd| fd.revents().intersects(closed));
+    let are_closed: Vec<bool> = are_closed.collect();
+    let mut are_closed = are_closed.into_iter();
+    clients.retain(|_| !are_closed.next().unwrap_or(false));
 }
 
 #[cfg(test)]
@@ -116,10 +115,10 @@ mod tests {
     use std::thread;
 
     use super::*;
-    use crate::process::watchdog::{closed_connections, pair, tell};
+    use crate::process::watchdog::{closed_connections, pair, send_heartbeat};
 
-    /// A caller's end of a connection, and the first process's.
-    fn call() -> (TcpStream, TcpStream) {
+    /// Returns the client's and the server's end of a new connection.
+    fn connect() -> (TcpStream, TcpStream) {
         let port = TcpListener::bind("127.0.0.1:0").unwrap();
         let caller = TcpStream::connect(port.local_addr().unwrap()).unwrap();
         (caller, port.accept().unwrap().0)
@@ -128,10 +127,10 @@ mod tests {
     #[test]
     fn callers_are_let_go_when_there_is_no_sign_of_life() {
         let (line, other_end) = pair().unwrap();
-        let (mut caller, accepted) = call();
-        tell(&line, Some(accepted.as_fd())).unwrap();
+        let (mut caller, accepted) = connect();
+        send_heartbeat(&line, Some(accepted.as_fd())).unwrap();
         let watching = thread::spawn(move || watch(&other_end, Duration::from_millis(300)));
-        // Nothing but the watchdog can end this: `accepted` stays open.
+        // Only the watchdog can make this read return, because `accepted` stays open.
         assert_eq!(caller.read(&mut [0]).unwrap(), 0);
         assert_eq!(closed_connections(&line), Some(1));
         drop((accepted, line));
@@ -140,13 +139,13 @@ mod tests {
 
     #[test]
     fn a_connection_that_has_ended_is_forgotten() {
-        let (_caller, accepted) = call();
-        let (_other, other_accepted) = call();
+        let (_caller, accepted) = connect();
+        let (_other, other_accepted) = connect();
         let mut held = vec![accepted.try_clone().unwrap(), other_accepted];
-        forget_the_gone(&mut held);
+        remove_closed(&mut held);
         assert_eq!(held.len(), 2);
         accepted.shutdown(Shutdown::Both).unwrap();
-        forget_the_gone(&mut held);
+        remove_closed(&mut held);
         assert_eq!(held.len(), 1);
     }
 }

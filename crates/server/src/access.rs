@@ -28,13 +28,12 @@ use crate::config::AccessConfig;
 
 /// Minimum length: a shorter token could be guessed.
 const OPERATOR_TOKEN_BYTES_MIN: usize = 32;
-/// How long what was read from the operator token's file is used.
+/// How long the operator token is cached before its file is read again.
 const OPERATOR_TOKEN_AGE: Duration = Duration::from_secs(1);
 
 /// A request in any of the forms in which it reaches [`Gate::authorize`](gate::Gate::authorize).
 pub(super) trait Credentials {
-    /// Calls `check` with the extensions and headers that identify the client. The fast paths build these only when
-    /// they are asked for.
+    /// Calls `check` with the extensions and headers that identify the client. The fast path builds them lazily.
     fn with_credentials<T>(&self, check: impl FnOnce(&Extensions, &HeaderMap) -> T) -> T;
 }
 
@@ -56,7 +55,7 @@ impl Credentials for (&Extensions, &HeaderMap) {
     }
 }
 
-/// Whether one of Milvus's components sent a request: their clients add these headers.
+/// Whether a Milvus component sent the request. Milvus's gRPC clients add these headers.
 pub(crate) fn is_from_milvus(headers: &HeaderMap) -> bool {
     ["serverid", "cluster"]
         .into_iter()
@@ -68,7 +67,7 @@ pub(crate) fn is_from_milvus(headers: &HeaderMap) -> bool {
 pub(super) enum Authorized {
     /// Roles are disabled.
     Unchecked,
-    /// By its client's role, with what [`Access::authorize`] returned.
+    /// The client's role allows the request. Holds the key bounds that [`Access::authorize`] returned.
     Checked(Option<KeyBounds>),
 }
 
@@ -82,17 +81,17 @@ impl Authorized {
     }
 }
 
-/// Who makes a call.
+/// The identity of the client that sent a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct CallerIdentity {
-    by: By,
-    /// Where the call came from, as far as that is known.
+    by: Credential,
+    /// The client's IP address, if known.
     address: Option<IpAddr>,
 }
 
-/// How a caller is identified.
+/// The credential that identifies a client.
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum By {
+enum Credential {
     Token(Arc<KnownToken>),
     OperatorToken,
     Certificate(String, Option<(Role, KeyBounds)>),
@@ -100,22 +99,22 @@ enum By {
 }
 
 impl CallerIdentity {
-    /// Its role, and the keys behind etcd's API for which alone it holds; all keys: it holds for everything.
+    /// The client's role, and the etcd key prefixes to which the role is restricted.
     fn role(&self) -> Option<(Role, KeyBounds)> {
         match &self.by {
-            By::Token(token) => Some((token.role, token.keys.clone())),
-            By::OperatorToken => Some((Role::Operator, KeyBounds::all())),
-            By::Certificate(_, held) => held.clone(),
-            By::Nothing => None,
+            Credential::Token(token) => Some((token.role, token.keys.clone())),
+            Credential::OperatorToken => Some((Role::Operator, KeyBounds::all())),
+            Credential::Certificate(_, held) => held.clone(),
+            Credential::Nothing => None,
         }
     }
 
-    /// The same, and what gives it that: a token or a certificate.
+    /// The client's role, its key prefixes, and the kind of credential that grants them: a token or a certificate.
     pub(super) fn held(&self) -> Option<(Role, KeyBounds, &'static str)> {
         let by = match self.by {
-            By::Token(_) | By::OperatorToken => "token",
-            By::Certificate(..) => "certificate",
-            By::Nothing => return None,
+            Credential::Token(_) | Credential::OperatorToken => "token",
+            Credential::Certificate(..) => "certificate",
+            Credential::Nothing => return None,
         };
         let (role, keys) = self.role()?;
         Some((role, keys, by))
@@ -125,11 +124,11 @@ impl CallerIdentity {
 impl std::fmt::Display for CallerIdentity {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match (&self.by, self.address) {
-            (By::Token(token), _) => write!(f, "token {}", token.name)?,
-            (By::OperatorToken, _) => f.write_str("the operator token")?,
-            (By::Certificate(name, _), _) => write!(f, "certificate {name}")?,
-            (By::Nothing, None) => return f.write_str("an unknown client"),
-            (By::Nothing, Some(address)) => return write!(f, "{address}"),
+            (Credential::Token(token), _) => write!(f, "token {}", token.name)?,
+            (Credential::OperatorToken, _) => f.write_str("the operator token")?,
+            (Credential::Certificate(name, _), _) => write!(f, "certificate {name}")?,
+            (Credential::Nothing, None) => return f.write_str("an unknown client"),
+            (Credential::Nothing, Some(address)) => return write!(f, "{address}"),
         }
         match self.address {
             None => Ok(()),
@@ -138,23 +137,22 @@ impl std::fmt::Display for CallerIdentity {
     }
 }
 
-/// Why a caller is not let in.
+/// Why a request is rejected.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum AccessError {
-    /// The caller did not identify itself, or not validly.
+    /// The client sent no valid credentials.
     Unauthenticated(String),
-    /// No such token here; a replica that is behind may not have it yet.
+    /// This replica does not know the token. The token may be so new that it has not been applied here yet.
     UnknownToken,
-    /// The token has expired.
     ExpiredToken(String),
-    /// No such token here, and this replica has not caught up with the others.
+    /// This replica does not know the token, and is still catching up after its start.
     Behind,
-    /// The caller's role does not allow the call.
+    /// The client's role does not allow the request.
     Denied(String),
 }
 
 impl AccessError {
-    /// The text for the caller.
+    /// The error message for the client.
     pub(super) fn text(&self) -> &str {
         match self {
             Self::Unauthenticated(text) | Self::ExpiredToken(text) | Self::Denied(text) => text,
@@ -169,7 +167,7 @@ impl AccessError {
     }
 }
 
-/// Who holds which role, except by the tokens of the state.
+/// The credentials that the settings define: certificate roles and the operator token. Other tokens are replicated.
 pub(super) struct Access {
     certificates: CertificateRoles,
     operator_token: Option<OperatorToken>,
@@ -189,7 +187,7 @@ impl Access {
         }
     }
 
-    /// Who makes a call with these headers. A token takes precedence over a certificate.
+    /// Identifies the client that sent a request. A token takes precedence over a certificate.
     pub(super) fn identify(
         &self,
         tokens: &KnownTokens,
@@ -202,15 +200,15 @@ impl Access {
             .as_ref()
             .is_some_and(|origin| OpenPort::of_client(&origin.name).is_some());
         let by = match bearer(headers)? {
-            _ if is_open => By::Nothing,
-            Some(given) => self.holder(tokens, given)?,
+            _ if is_open => Credential::Nothing,
+            Some(given) => self.identify_token(tokens, given)?,
             None => match origin {
                 Some(origin) if !origin.name.is_empty() => {
                     let held = self.certificates.held_by(&origin.name);
                     let held = held.map(|(role, keys)| (role, keys.clone()));
-                    By::Certificate(origin.name, held)
+                    Credential::Certificate(origin.name, held)
                 }
-                _ => By::Nothing,
+                _ => Credential::Nothing,
             },
         };
         Ok(CallerIdentity {
@@ -219,12 +217,12 @@ impl Access {
         })
     }
 
-    fn holder(&self, tokens: &KnownTokens, given: &str) -> Result<By, AccessError> {
+    fn identify_token(&self, tokens: &KnownTokens, given: &str) -> Result<Credential, AccessError> {
         let given = hash(given);
         let Some(token) = tokens.get(&given) else {
             let operator = self.operator_token.as_ref();
             return if operator.is_some_and(|token| token.is(&given)) {
-                Ok(By::OperatorToken)
+                Ok(Credential::OperatorToken)
             } else {
                 Err(AccessError::UnknownToken)
             };
@@ -235,11 +233,11 @@ impl Access {
                 token.name
             )));
         }
-        Ok(By::Token(token.clone()))
+        Ok(Credential::Token(token.clone()))
     }
 
-    /// Lets a call through, or says why not. Returns the keys behind etcd's API that the caller may use; none for a call
-    /// that does not [keep to them](Call::keeps_bounds).
+    /// Admits or rejects a request. Returns the etcd keys that the client may use, or `None` if the method does not
+    /// [check key bounds](Call::keeps_bounds).
     pub(super) fn authorize(
         &self,
         tokens: &KnownTokens,
@@ -256,9 +254,9 @@ impl Access {
             return Ok(None);
         }
         let identity = self.identify(tokens, extensions, headers)?;
-        // What the caller has asked for, in its own words.
-        let asked = extensions.get::<HttpUri>();
-        let path = asked.map_or(path, |HttpUri(uri)| uri.path());
+        // For an HTTP request, errors name the path that the client used, not the gRPC method that it maps to.
+        let http_uri = extensions.get::<HttpUri>();
+        let path = http_uri.map_or(path, |HttpUri(uri)| uri.path());
         let found = match (identity.role(), &identity.by) {
             (Some((role, keys)), _) if open_to.admits(role) => {
                 if keys.is_all() || keeps_bounds {
@@ -273,25 +271,26 @@ impl Access {
             }
             (Some((role, _)), _) => {
                 let found = format!("{identity} is a {role}");
-                return Err(AccessError::Denied(needs(path, open_to, &found)));
+                return Err(AccessError::Denied(role_error(path, open_to, &found)));
             }
-            (None, By::Certificate(name, _)) => {
+            (None, Credential::Certificate(name, _)) => {
                 format!("the certificate {name:?} has no role (quorate.access.certificates)")
             }
             (None, _) => "the request has no token".to_owned(),
         };
-        Err(AccessError::Unauthenticated(needs(path, open_to, &found)))
+        let message = role_error(path, open_to, &found);
+        Err(AccessError::Unauthenticated(message))
     }
 }
 
-/// Whether a token with this name and secret counts.
+/// Whether an unexpired token has this name and secret.
 pub(super) fn is_valid_password(tokens: &KnownTokens, name: &str, secret: &str) -> bool {
     let token = tokens.get(&hash(secret));
     token.is_some_and(|token| token.name == name && !tokens.has_ended(token))
 }
 
-/// Which role a call needs, what its caller has, and what to do.
-fn needs(path: &str, open_to: Allowed, found: &str) -> String {
+/// An error message that names the required role, the credentials that were `found`, and how to get a token.
+fn role_error(path: &str, open_to: Allowed, found: &str) -> String {
     let role = match open_to {
         Allowed::Roles([role, ..]) => *role,
         _ => Role::Operator,
@@ -304,7 +303,7 @@ fn needs(path: &str, open_to: Allowed, found: &str) -> String {
     )
 }
 
-/// A gRPC method without its service; other paths as they are.
+/// Strips the service from a gRPC path. Other paths are returned unchanged.
 fn name_of(path: &str) -> &str {
     match path.rsplit_once('/') {
         Some((service, method)) if service.contains('.') => method,
@@ -312,7 +311,7 @@ fn name_of(path: &str) -> &str {
     }
 }
 
-/// The token in the headers, if there is one.
+/// The bearer token in the `authorization` header, if any.
 fn bearer(headers: &HeaderMap) -> Result<Option<&str>, AccessError> {
     let Some(value) = headers.get(header::AUTHORIZATION) else {
         return Ok(None);
@@ -341,7 +340,7 @@ impl OperatorToken {
         Self { path, last }
     }
 
-    /// Whether this is the token's hash. The file is read only for tokens not in the state, at most once a second.
+    /// Whether `given` is the operator token's hash. Reads the file at most once per [`OPERATOR_TOKEN_AGE`].
     fn is(&self, given: &Hash) -> bool {
         let mut last = self.last.lock();
         let fresh = last.filter(|(at, _)| at.elapsed() < OPERATOR_TOKEN_AGE);
@@ -467,7 +466,7 @@ mod tests {
         }
     }
 
-    /// UPDATE_DOCS=1 writes the table again.
+    /// Run with UPDATE_DOCS=1 to regenerate the table.
     #[test]
     fn the_documentation_says_who_may_call_what() {
         const UNIMPLEMENTED: [&str; 5] = [

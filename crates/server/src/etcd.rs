@@ -29,9 +29,9 @@ use own_writes::OwnWrites;
 
 pub(crate) use health::liveness_routes;
 
-/// The version on which members of such a release agree, and that of their store's format.
+/// The version that etcd 3.5 reports as both its cluster version and its storage version.
 pub(crate) const CLUSTER_VERSION: &str = "3.5.0";
-/// Maximum of lease renewals in flight to the leader.
+/// Maximum number of lease renewals in flight to the leader.
 pub(crate) const RENEWALS_MAX: usize = 1024;
 
 type GrpcResult<T> = Result<Response<T>, Status>;
@@ -58,7 +58,7 @@ impl EtcdServices {
     }
 }
 
-/// The header of a response that shows the keyspace at this revision.
+/// Builds the etcd response header for a revision.
 fn response_header(replica: &Replica, revision: i64) -> ResponseHeader {
     let identity = replica.identity();
     ResponseHeader {
@@ -69,7 +69,7 @@ fn response_header(replica: &Replica, revision: i64) -> ResponseHeader {
     }
 }
 
-/// etcd knows clusters by numbers. An id is 32 hexadecimal digits, of which half make a number.
+/// Converts a cluster ID of 32 hexadecimal digits to etcd's 64-bit cluster ID, by taking the first half.
 fn number_of(cluster_id: &str) -> u64 {
     let half = cluster_id.get(..16).unwrap_or(cluster_id);
     u64::from_str_radix(half, 16).unwrap_or(1)

@@ -62,12 +62,12 @@ fn consistency_of<T>(request: &Request<T>) -> Consistency {
     request.extensions().get().copied().unwrap_or_default()
 }
 
-/// The check for a service that has none.
+/// The check for a service that accepts every request.
 fn any_request<T>(_: &Replica, _: &Request<T>) -> Result<(), Status> {
     Ok(())
 }
 
-/// Returns an error as a gRPC status.
+/// Converts a subsystem's result to a gRPC response or status.
 fn grpc_response<T>(result: Result<T, ApiError>) -> GrpcResult<T> {
     result.map(Response::new).map_err(|error| error.to_grpc())
 }

@@ -30,10 +30,10 @@ use crate::{ServerError, metrics};
 use cluster_check::ClusterCheckLayer;
 use context::{ClientService, PortContext};
 
-/// Bound sockets.
+/// The sockets of all enabled ports, bound but not yet served.
 pub struct BoundPorts {
     client: TcpListener,
-    /// It listens only once the replica can respond. Until then other members are refused, and do not wait for it.
+    /// Listens only once the replica can respond. Until then, other members fail to connect at once instead of waiting.
     peer: TcpSocket,
     health: TcpListener,
     etcd: Vec<TcpListener>,
@@ -69,7 +69,7 @@ fn bind_peer(address: SocketAddr) -> Result<TcpSocket, ServerError> {
 
 impl BoundPorts {
     pub(super) async fn bind(config: &Config) -> Result<Self, ServerError> {
-        // What is counted before there is a recorder is lost.
+        // Metrics that are recorded before the recorder is installed would be lost.
         metrics::begin();
         let mut etcd = Vec::new();
         for &address in &config.listen_etcd {
@@ -87,7 +87,7 @@ impl BoundPorts {
         })
     }
 
-    /// The addresses in use: clients, peers, health.
+    /// The bound addresses of the client, peer and health ports, in that order.
     pub fn addresses(&self) -> [Option<SocketAddr>; 3] {
         [
             self.client.local_addr(),
@@ -97,13 +97,13 @@ impl BoundPorts {
         .map(Result::ok)
     }
 
-    /// Where etcd's clients are served, if they are.
+    /// The first bound address of the etcd port, if that port is enabled.
     pub fn etcd_address(&self) -> Option<SocketAddr> {
         self.etcd.first()?.local_addr().ok()
     }
 
-    /// Serves all ports until `closed`, clients on threads of their own. Returns which one ended before that, if one
-    /// does.
+    /// Serves all ports until `closed` is canceled. The client and etcd ports run in the request runtime. If a port
+    /// stops early, returns the reason.
     pub(super) async fn serve(
         self,
         monitor: Arc<Monitor>,
@@ -113,7 +113,7 @@ impl BoundPorts {
         let threads = host.threads();
         let mut ports = JoinSet::new();
         let watchdog = self.etcd.first().and_then(|_| Watchdog::start());
-        // They run on Raft's threads, which no request keeps busy for long.
+        // The watchdog's heartbeats run on Raft's threads, which no request keeps busy for long.
         let heartbeats = watchdog.clone().map(Watchdog::send_heartbeats);
         let _heartbeats = heartbeats.map(|sent| AbortOnDropHandle::new(threads.raft.spawn(sent)));
         let context = PortContext::new(monitor.clone(), watchdog);

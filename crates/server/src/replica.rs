@@ -1,4 +1,4 @@
-//! A cluster member: the Raft node and the coordinator, running on the log and state in the data directory.
+//! A cluster member: the Raft node and its subsystems, running on the log and state in the data directory.
 
 mod activity;
 pub(crate) mod disk;
@@ -46,13 +46,13 @@ use subsystems::Subsystems;
 
 /// How long a stopping leader waits for its successor.
 const HANDOVER: Duration = Duration::from_secs(1);
-/// How long a stopping leader goes on so that others can catch up.
+/// How long a stopping leader keeps running so that its followers can catch up.
 const CATCH_UP: Duration = Duration::from_secs(3);
 
 /// How long a stopping replica tries to archive its last entries.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// How long a leader's entries may wait for a majority before that counts as a fault. A disk can take that long.
+/// How long a leader's entries may stay uncommitted before it counts as stalled. Allows for a busy disk.
 const STALL: Duration = Duration::from_secs(3);
 
 /// Memory for the newest log entries. Followers that lag further behind are served from the disk.
@@ -66,12 +66,12 @@ pub(super) struct Replica {
     subsystems: Subsystems,
     reads: ReadQueue,
     clocks: Arc<MemberClocks>,
-    /// The commit index when a leader was first heard from. Once it is applied here, this replica has caught up.
+    /// The first commit index received from a leader. This replica has caught up once it has applied that index.
     committed: OnceLock<u64>,
-    /// When a leader was last heard from; at first, the start.
+    /// When this replica last heard from a leader. Initially the start time.
     leader_heard: Mutex<Instant>,
     started: Instant,
-    /// When somebody was last known to serve as the leader.
+    /// When this replica last knew of a serving leader.
     served: Mutex<Option<Instant>>,
     /// While this replica leads and has uncommitted entries: the commit index, and since when it has not changed.
     unconfirmed: Mutex<Option<(u64, Instant)>>,
@@ -83,8 +83,8 @@ pub(super) struct Replica {
 }
 
 impl Replica {
-    /// Opens log and state, and starts Raft in the current runtime and the coordinator in the other `threads`. Each
-    /// database may have `tables` tables open.
+    /// Opens the log and the state. Starts Raft in the current runtime, and the subsystems in the other runtimes of
+    /// `threads`. `tables` limits the open table files of each database.
     pub(super) async fn start(
         config: &Config,
         data_dir: &DataDir,
@@ -142,7 +142,7 @@ impl Replica {
         .await?;
         let was_formed = consensus.confirm_initialized().await;
         let clocks = Arc::new(MemberClocks::default());
-        // Milvus's nodes have no TLS.
+        // Milvus's data nodes do not use TLS.
         let node_tls = security
             .clients
             .tls
@@ -190,7 +190,7 @@ impl Replica {
         })
     }
 
-    /// Records that the leader of this cluster has called, with its commit index if it knew that.
+    /// Records a message from the leader, with the leader's commit index if the message has one.
     pub(super) fn note_leader(&self, committed: Option<u64>) {
         *self.leader_heard.lock() = Instant::now();
         if let Some(committed) = committed {
@@ -198,7 +198,7 @@ impl Replica {
         }
     }
 
-    /// Records the same of a replica that leads: whatever its log has is committed, or soon will be.
+    /// If this replica leads, records that as contact with a leader. Its whole log is committed, or soon will be.
     fn note_own_lead(&self) {
         let consensus = self.consensus();
         if consensus.leading_term().is_some() {
@@ -212,11 +212,11 @@ impl Replica {
         self.leader_heard.lock().elapsed()
     }
 
-    /// Time since somebody was last known to serve as the leader; `None` if nobody was since the start. It must be
-    /// called often: it knows only what its calls have seen.
+    /// Time since this replica last knew of a serving leader, or `None` if it has known none since its start. Call it
+    /// often: it samples the state only when called.
     ///
-    /// Raft alone does not show this: a leader without its quorum still calls itself one, and sends heartbeats to the
-    /// members that are left.
+    /// Raft's state is not enough: a leader that has lost its quorum still considers itself the leader, and sends
+    /// heartbeats to the remaining members.
     pub(super) fn served_ago(&self) -> Option<Duration> {
         let consensus = self.consensus();
         let serves = |epoch: Arc<Epoch>| epoch.check_lease().is_ok();
@@ -255,10 +255,10 @@ impl Replica {
         ))
     }
 
-    /// Whether entries wait too long for a majority to write them, here or at the leader that this replica follows. It
-    /// must be called often.
+    /// Whether entries have stayed uncommitted for too long, on this replica or on its leader. Call it often: it
+    /// samples the state only when called.
     ///
-    /// Heartbeats do not show this: a member answers them although its disk hangs, or its log has a gap.
+    /// Heartbeats do not reveal a stall: a member responds to them even if its disk hangs or its log has a gap.
     pub(super) fn is_stalled(&self) -> bool {
         let consensus = self.consensus();
         let mut unconfirmed = self.unconfirmed.lock();
@@ -274,28 +274,25 @@ impl Replica {
         leader.is_some_and(|leader| self.health.is_stalled(leader, applied))
     }
 
-    /// How long ago this replica began to take part.
     pub(super) fn started_ago(&self) -> Duration {
         self.started.elapsed()
     }
 
-    /// Time since somebody was last known to serve as the leader, or since the start if nobody was.
+    /// Time since this replica last knew of a serving leader, or since its start if it has known none.
     pub(super) fn unserved_for(&self) -> Duration {
         let served = self.served_ago();
         served.unwrap_or_else(|| self.started.elapsed())
     }
 
-    /// The monitor of the Raft log.
     pub(super) fn log(&self) -> &LogMonitor {
         &self.log
     }
 
-    /// Ends replication to members that are further behind; see [`MemberNetwork::floor`].
+    /// The lowest log index that is still replicated; see [`MemberNetwork::floor`].
     pub(super) fn log_floor(&self) -> &watch::Sender<u64> {
         &self.log_floor
     }
 
-    /// What is known of disks and data.
     pub(super) fn health(&self) -> &ReplicaHealth {
         &self.health
     }
@@ -305,19 +302,19 @@ impl Replica {
         &self.links
     }
 
-    /// This replica's addresses in the list of members, if it is in it.
+    /// This replica's entry in the member list, if it has one.
     pub(super) fn listed_address(&self) -> Option<Member> {
         let mut members = self.consensus().members().into_iter();
         let own = members.find(|(id, _)| *id == self.identity.node_id);
         own.map(|(_, member)| member)
     }
 
-    /// What is wrong if the members know this replica by another peer address than its own. A changed client address is
-    /// published automatically.
+    /// Returns a warning if the member list has a different peer address than this replica advertises. A changed client
+    /// address needs no warning, because it is published automatically.
     pub(super) fn address_mismatch(&self, config: &Config) -> Option<String> {
         let node = self.identity.node_id;
         let listed = self.listed_address()?;
-        // A replica that listens on all addresses and advertises none does not know its own.
+        // A replica that listens on all interfaces and advertises no address does not know its own address.
         let is_known =
             !config.advertise_peer.is_empty() || !config.listen_peer.ip().is_unspecified();
         (is_known && config.peer_addr() != listed.peer_addr).then(|| {
@@ -368,8 +365,7 @@ impl Replica {
         &self.clocks
     }
 
-    /// Whether everything is applied that was committed when this replica first heard from a leader. Later entries do
-    /// not matter.
+    /// Whether this replica has applied every entry that was committed when it first heard from a leader.
     pub(super) fn is_caught_up(&self) -> bool {
         self.note_own_lead();
         let applied = self.node().applied_index();
@@ -377,7 +373,7 @@ impl Replica {
         committed.is_some_and(|committed| applied >= *committed)
     }
 
-    /// While this replica leads, waits until the others can go on without it, but not for long.
+    /// If this replica leads, waits up to [`CATCH_UP`] until the other members have a quorum without it.
     pub(super) async fn wait_dispensable(&self) {
         let consensus = self.consensus();
         if !consensus.wait_dispensable(CATCH_UP).await {
@@ -387,8 +383,8 @@ impl Replica {
         }
     }
 
-    /// Stops serving as leader, hands leadership over, and stops Raft. If the stop `is_orderly`, so that the data can be
-    /// trusted, it archives the last entries, unless another replica leads and does that.
+    /// Stops serving, transfers leadership and stops Raft. After an orderly stop the data can be trusted, so the last
+    /// entries are archived first, unless another replica leads and will archive them.
     pub(super) async fn stop(&self, is_orderly: bool) {
         let is_follower = matches!(self.node().leader(), LeaderLocation::There(_));
         self.node().stop().await;
@@ -406,7 +402,7 @@ impl Replica {
         consensus.shutdown().await;
     }
 
-    /// Archives a stopping replica's last entries, which may have no next leader to do it.
+    /// Archives the last log entries at shutdown, because there may be no next leader to do so.
     async fn flush_backup(&self) {
         let problem = match tokio::time::timeout(FLUSH_TIMEOUT, self.backup().flush()).await {
             Ok(Ok(())) => return,

@@ -28,47 +28,46 @@ use super::gate::Gate;
 use super::is_from_milvus;
 use crate::replica::host::Host;
 
-/// How long a replica waits for the leader to record its own action.
-const CALL_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long a caller waits until the outcome is recorded. After that, recording goes on without the caller.
+/// How long a replica waits for the leader to append one audit record.
+const RPC_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long the response is delayed until the outcome is recorded. Recording then continues in the background.
 const END_WAIT: Duration = Duration::from_millis(500);
-/// How long recording the outcome is tried. The action itself may have changed the leader.
+/// How long recording an outcome is retried. The action itself may have caused a leader change.
 const END_TIMEOUT: Duration = Duration::from_secs(15);
-/// The same for a newly formed cluster: its replicas first have to find out that all of them support the audit
-/// trail.
+/// How long recording `init` is retried. The new cluster must first learn that all members support the audit trail.
 const FORMED_TIMEOUT: Duration = Duration::from_secs(60);
-/// How long the caller of `init` waits for that. After that, recording goes on without the caller.
+/// How long the response to `init` is delayed until it is recorded. Recording then continues in the background.
 const FORMED_WAIT: Duration = Duration::from_secs(3);
-const PAUSE: Duration = Duration::from_millis(200);
+const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
-/// Who carries an action out.
+/// Which replica executes an action.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Executor {
-    /// The leader, for the cluster.
+    /// The leader, on behalf of the cluster.
     Leader,
-    /// The replica that was asked, for itself.
+    /// The replica that received the request. The action affects only that replica.
     Receiver,
 }
 
-/// Whether there is no trail yet, because some members run an earlier release.
-fn is_early(error: &ApiError) -> bool {
+/// Whether the error means that the audit trail is not active yet, because some members run an earlier release.
+fn is_trail_inactive(error: &ApiError) -> bool {
     matches!(error, ApiError::Rejected(RejectReason::IllegalState, _))
 }
 
-/// A recorded action that has not ended. If its caller does not wait for the end, it is recorded as broken off.
+/// An action whose start has been recorded. If it is dropped without an outcome, it is recorded as interrupted.
 pub(crate) struct Recorded {
     trail: AuditTrail,
-    /// Its number in the trail, if it got there.
+    /// The action's number in the audit trail. `None` if the action was not recorded.
     number: Option<u64>,
 }
 
 impl Recorded {
-    /// Records the outcome, even if another replica leads by then.
+    /// Records the outcome, even if the leader has changed since the action began.
     async fn end(mut self, outcome: String) {
         if let Some(number) = self.number.take() {
-            let telling = self.trail.clone().tell_end(number, outcome);
+            let sending = self.trail.clone().send_outcome(number, outcome);
             // The task continues after the timeout.
-            let _ = timeout(END_WAIT, tokio::spawn(telling)).await;
+            let _ = timeout(END_WAIT, tokio::spawn(sending)).await;
         }
     }
 
@@ -103,7 +102,7 @@ impl Drop for Recorded {
             runtime.spawn(
                 self.trail
                     .clone()
-                    .tell_end(number, "interrupted".to_owned()),
+                    .send_outcome(number, "interrupted".to_owned()),
             );
         }
     }
@@ -117,10 +116,7 @@ pub(crate) struct AuditTrail {
 }
 
 impl AuditTrail {
-    /// Records what `who` has asked for.
-    ///
-    /// # Errors
-    /// It could not be recorded, and must not be begun.
+    /// Records that the client `who` has requested the action `what`. After an error, the action must not be executed.
     pub(crate) async fn record(
         &self,
         executor: Executor,
@@ -146,7 +142,7 @@ impl AuditTrail {
                 what,
                 ..Default::default()
             };
-            let recorded = timeout(CALL_TIMEOUT, self.tell_leader(request)).await;
+            let recorded = timeout(RPC_TIMEOUT, self.send_record(request)).await;
             let late = |_| Err(Status::deadline_exceeded("no response from the leader"));
             return Ok(recorded.unwrap_or_else(late).map_or_else(
                 |status| {
@@ -158,7 +154,7 @@ impl AuditTrail {
         }
         match self.host.member()?.admin().record_audit(&who, &what).await {
             Ok(number) => Ok(Some(number)),
-            Err(error) if is_early(&error) => Ok(None),
+            Err(error) if is_trail_inactive(&error) => Ok(None),
             Err(ApiError::Unknown(reason)) => Err(not_applied(Status::unavailable(format!(
                 "not started, because it could not be recorded in the audit trail: {reason}"
             )))),
@@ -166,17 +162,17 @@ impl AuditTrail {
         }
     }
 
-    async fn tell_end(self, number: u64, outcome: String) {
+    async fn send_outcome(self, number: u64, outcome: String) {
         let request = RecordRequest {
             number,
             outcome,
             ..Default::default()
         };
-        let telling = self.tell_until(Instant::now() + END_TIMEOUT, request);
-        quorate_runtime::tasks::run_once("audit", telling).await;
+        let sending = self.retry_until(Instant::now() + END_TIMEOUT, request);
+        quorate_runtime::tasks::run_once("audit", sending).await;
     }
 
-    /// Records that the cluster was formed, as soon as there is a trail.
+    /// Records that the cluster was formed, as soon as the audit trail is active.
     async fn record_formed(self, who: String, what: String) {
         let recording = tokio::spawn(quorate_runtime::tasks::run_once("audit", async move {
             let request = RecordRequest {
@@ -185,29 +181,29 @@ impl AuditTrail {
                 ..Default::default()
             };
             let until = Instant::now() + FORMED_TIMEOUT;
-            if let Some(number) = self.tell_until(until, request).await {
-                self.tell_end(number, "done".to_owned()).await;
+            if let Some(number) = self.retry_until(until, request).await {
+                self.send_outcome(number, "done".to_owned()).await;
             }
         }));
         // The task continues after the timeout.
         let _ = timeout(FORMED_WAIT, recording).await;
     }
 
-    async fn tell_until(&self, until: Instant, request: RecordRequest) -> Option<u64> {
+    async fn retry_until(&self, until: Instant, request: RecordRequest) -> Option<u64> {
         loop {
-            match self.tell_leader(request.clone()).await {
+            match self.send_record(request.clone()).await {
                 Ok(number) => return Some(number),
                 Err(status) if Instant::now() >= until => {
                     tracing::warn!("failed to write to the audit trail: {}", status.message());
                     return None;
                 }
-                Err(_) => sleep(PAUSE).await,
+                Err(_) => sleep(RETRY_PAUSE).await,
             }
         }
     }
 
     /// Sends a record to the leader, which may be this replica.
-    async fn tell_leader(&self, request: RecordRequest) -> Result<u64, Status> {
+    async fn send_record(&self, request: RecordRequest) -> Result<u64, Status> {
         let replica = self.host.member()?;
         if replica.node().is_leading() {
             return self.append_record(request).await;
@@ -217,11 +213,11 @@ impl AuditTrail {
         replica
             .links()
             .connected(leader)?
-            .record(request, CALL_TIMEOUT)
+            .record(request, RPC_TIMEOUT)
             .await
     }
 
-    /// Records an action or outcome of this replica or another one.
+    /// Appends an action or an outcome to the audit trail, as the leader. The record may come from any replica.
     pub(crate) async fn append_record(&self, request: RecordRequest) -> Result<u64, Status> {
         let replica = self.host.member()?;
         let recorded = if request.outcome.is_empty() {
@@ -237,7 +233,7 @@ impl AuditTrail {
         recorded.map_err(|error| error.to_grpc())
     }
 
-    /// The method of a request and what it is about.
+    /// Describes a request for the audit trail: its method and its subject.
     fn describe(&self, request: &AuditedRequest<'_>) -> String {
         let method = request.call.name();
         let Ok(replica) = self.host.member() else {
@@ -269,7 +265,7 @@ impl Auditor for AuditTrail {
         let is_program = is_from_milvus(request.headers) || !self.gate.is_operator(&credentials);
         let is_skipped = request.call.is_routine_for_programs && is_program;
         let what = (!is_skipped).then(|| self.describe(request));
-        // Before it, there is no log that could hold the trail.
+        // `init` is recorded afterwards, because there is no Raft log before it.
         let is_init = request.message.is::<InitRequest>();
         let executor = match request.call.answered_by {
             AnsweredBy::Receiver => Executor::Receiver,

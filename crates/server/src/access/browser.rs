@@ -22,46 +22,46 @@ use tonic::body::Body;
 use crate::console::cors;
 use crate::replica::host::Host;
 
-/// Headers that browsers send by themselves, and other programs hardly ever.
-const OF_BROWSERS: [HeaderName; 3] = [header::ORIGIN, header::REFERER, header::ACCEPT_LANGUAGE];
-/// Everybody may read these. Monitors do, and some look like browsers.
+/// Headers that browsers send automatically and other programs rarely send.
+const BROWSER_HEADERS: [HeaderName; 3] = [header::ORIGIN, header::REFERER, header::ACCEPT_LANGUAGE];
+/// Paths that any client may read, because some monitoring tools look like browsers.
 const HEALTH: [&str; 4] = ["/healthz", "/readyz", "/health", "/livez"];
 
-/// Whether a path is one of gRPC's: `/package.Service/Method`.
+/// Whether a path has the form of a gRPC method: `/package.Service/Method`.
 fn is_method(path: &str) -> bool {
     let parts = path.strip_prefix('/').and_then(|path| path.split_once('/'));
     parts.is_some_and(|(service, method)| service.contains('.') && !method.contains('/'))
 }
 
-/// Whether a browser has sent this.
+/// Whether a browser sent the request.
 ///
-/// `Sec-Fetch-*` alone would do, but over plain HTTP browsers send it to their own machine only. They send no `Origin`
-/// either when a page reads from its own host, as after DNS rebinding. They still send the other headers then. A page
-/// can change some of these, so this is no substitute for roles.
+/// `Sec-Fetch-*` is not enough: over plain HTTP, browsers send it only to localhost. They also omit `Origin` from
+/// same-origin reads, as after DNS rebinding. A page can change some of the remaining headers, so this check is no
+/// substitute for roles.
 pub(crate) fn is_browser(headers: &HeaderMap) -> bool {
     let is_mark =
-        |name: &HeaderName| name.as_str().starts_with("sec-") || OF_BROWSERS.contains(name);
+        |name: &HeaderName| name.as_str().starts_with("sec-") || BROWSER_HEADERS.contains(name);
     let agent = headers.get(header::USER_AGENT);
     headers.keys().any(is_mark)
         || agent.is_some_and(|agent| agent.as_bytes().starts_with(b"Mozilla/"))
 }
 
-/// Whether only the cluster's own network can have a page of this host. Strangers can make their own names resolve to
-/// this replica, but no address and no name without a dot.
-fn is_ours(host: &str, is_own: impl Fn(&str) -> bool) -> bool {
+/// Whether a host is safe from DNS rebinding. An attacker can make a public name resolve to this replica, but controls
+/// neither an IP address nor a name without a dot.
+fn is_trusted_host(host: &str, is_own: impl Fn(&str) -> bool) -> bool {
     let address = host.trim_start_matches('[').trim_end_matches(']');
     let local = !host.contains('.') || host.ends_with(".localhost");
     local || address.parse::<IpAddr>().is_ok() || is_own(host)
 }
 
-/// Where the request was sent to, as its sender names it.
+/// The host and port to which the client addressed the request.
 fn target(uri: &Uri, headers: &HeaderMap) -> Option<Authority> {
     let named = || Authority::try_from(headers.get(header::HOST)?.as_bytes()).ok();
     uri.authority().cloned().or_else(named)
 }
 
-/// Why a page of this origin may not change anything here; `None`: it may.
-fn refusal_of(origin: &[u8], target: Option<&Authority>) -> Option<String> {
+/// Returns an error message if `origin` does not match the request's `target`.
+fn origin_error(origin: &[u8], target: Option<&Authority>) -> Option<String> {
     let told = String::from_utf8_lossy(origin);
     let page = Uri::try_from(origin)
         .ok()
@@ -76,16 +76,16 @@ fn refusal_of(origin: &[u8], target: Option<&Authority>) -> Option<String> {
     })
 }
 
-/// Why a request is refused; `None`: it is not. `is_own` says whether a name is one of this replica's, `is_console`
-/// whether the console of another replica sends the request.
-fn refusal(
+/// Returns the status and message if the request must be rejected. `is_own` recognizes this replica's host names.
+/// `is_console` is true if another replica's console sent the request.
+fn rejection(
     (method, uri, headers): (&Method, &Uri, &HeaderMap),
     is_own: impl Fn(&str) -> bool,
     is_console: bool,
 ) -> Option<(StatusCode, String)> {
     let path = uri.path();
     if is_method(path) && !is_grpc(headers) {
-        // As for every other path that HTTP does not have.
+        // A plain HTTP client gets 404, as for any other unknown path.
         return Some((
             StatusCode::NOT_FOUND,
             format!("{path} is a gRPC method and requires the content type application/grpc"),
@@ -101,21 +101,21 @@ fn refusal(
     }
     let target = target(uri, headers);
     let mut origins = headers.get_all(header::ORIGIN).iter().peekable();
-    let is_of_page = origins.peek().is_some() && !reads;
-    if is_of_page
+    let is_page_write = origins.peek().is_some() && !reads;
+    if is_page_write
         && !is_console
         && let Some(problem) =
-            origins.find_map(|origin| refusal_of(origin.as_bytes(), target.as_ref()))
+            origins.find_map(|origin| origin_error(origin.as_bytes(), target.as_ref()))
     {
         return Some((StatusCode::FORBIDDEN, problem));
     }
-    // Text that is no host and port can still be a name that was made to resolve to this replica.
+    // A Host header that cannot be parsed may still be a name used for DNS rebinding, so it is checked too.
     let named = headers
         .get(header::HOST)
         .map_or(&[][..], HeaderValue::as_bytes);
     let named = String::from_utf8_lossy(named);
     let host = target.as_ref().map_or(&*named, Authority::host);
-    if !is_ours(host, is_own) {
+    if !is_trusted_host(host, is_own) {
         return Some((
             StatusCode::FORBIDDEN,
             format!(
@@ -126,7 +126,7 @@ fn refusal(
     }
     let kind = headers.get(header::CONTENT_TYPE);
     let is_json = kind.is_some_and(|kind| kind.as_bytes().starts_with(b"application/json"));
-    (is_of_page && !is_json && !is_method(path)).then(|| {
+    (is_page_write && !is_json && !is_method(path)).then(|| {
         (
             StatusCode::UNSUPPORTED_MEDIA_TYPE,
             "requests from a web page must have the content type application/json".to_owned(),
@@ -134,18 +134,18 @@ fn refusal(
     })
 }
 
-/// Whether a host name is one of this replica's, by its settings or by what the members know of it.
+/// Whether a host name is this replica's, according to its settings or the member list.
 fn is_own_name(host: &Host, name: &str) -> bool {
     let listed = host.replica().and_then(|own| own.listed_address());
     let listed = listed.map(|member| [member.client_addr, member.peer_addr]);
-    let told = [host.config().client_addr(), host.config().peer_addr()];
-    let addresses = told.into_iter().chain(listed.into_iter().flatten());
+    let advertised = [host.config().client_addr(), host.config().peer_addr()];
+    let addresses = advertised.into_iter().chain(listed.into_iter().flatten());
     let hosts = addresses.filter_map(|address| Some(address.rsplit_once(':')?.0.to_owned()));
     let mut names = hosts.chain(host.config().access.hosts.iter().cloned());
     names.any(|own| own.eq_ignore_ascii_case(name))
 }
 
-/// The layer. It goes around all others.
+/// Rejects requests from foreign web pages. It must precede the layers that translate or forward a request.
 #[derive(Clone)]
 pub(crate) struct BrowserLayer(pub(crate) Arc<Host>);
 
@@ -163,10 +163,11 @@ impl Middleware for BrowserLayer {
         {
             return respond(cors::preflight(origin.clone()));
         }
-        if let Some((code, problem)) = refusal((method, uri, headers), is_own, console.is_some()) {
+        let parts = (method, uri, headers);
+        if let Some((code, problem)) = rejection(parts, is_own, console.is_some()) {
             return respond(over_http(code, &problem));
         }
-        // It was checked here. The leader would take it for another host's.
+        // The origin has been checked. If the request is forwarded, the leader would reject it as cross-origin.
         request.headers_mut().remove(header::ORIGIN);
         let Some(origin) = console else {
             return pass(inner, request);
@@ -188,7 +189,7 @@ mod tests {
     const DROP: &str = "/quorate.collection.v1.Collections/DropCollection";
     const HOST: (&str, &str) = ("host", "10.1.2.3:13333");
 
-    /// The code of the refusal, 0 when there is none.
+    /// The status code with which the request is rejected, or 0 if it is accepted.
     fn code(method: &str, path: &str, headers: &[(&'static str, &str)]) -> u16 {
         let mut request = http::Request::builder().method(method).uri(path);
         for (name, value) in headers {
@@ -197,7 +198,7 @@ mod tests {
         let request = request.body(()).unwrap();
         let parts = (request.method(), request.uri(), request.headers());
         let is_own = |name: &str| name.eq_ignore_ascii_case("quorate.example.org");
-        refusal(parts, is_own, false).map_or(0, |(code, _)| code.as_u16())
+        rejection(parts, is_own, false).map_or(0, |(code, _)| code.as_u16())
     }
 
     #[test]
@@ -279,7 +280,8 @@ mod tests {
 
     #[test]
     fn a_page_whose_name_was_made_to_lead_here_reads_nothing() {
-        // A browser sends no Origin there, and over plain HTTP no Sec-Fetch-Site. The page can change the others.
+        // After DNS rebinding, a browser sends no Origin, and over plain HTTP no Sec-Fetch-Site. The page can change
+        // the other headers, so each one must be enough.
         for mark in [
             ("sec-fetch-site", "same-origin"),
             ("referer", "http://evil.example.net:13333/"),

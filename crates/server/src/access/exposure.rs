@@ -6,7 +6,7 @@ use quorate_rpc::proto::quorate::admin::Port;
 
 use crate::config::Config;
 
-/// The ports of a replica with these settings.
+/// Describes the ports that these settings open.
 pub(crate) fn ports(config: &Config) -> Vec<Port> {
     let port = |purpose: &str, address: SocketAddr, tls: bool, admits: &str| Port {
         purpose: purpose.to_owned(),
@@ -74,7 +74,7 @@ pub(crate) fn ports(config: &Config) -> Vec<Port> {
     ports.into_iter().chain(etcd).chain(datacoord).collect()
 }
 
-/// Logs this in one line, as a warning when other machines may do everything.
+/// Logs all ports in one line. The line is a warning if other machines can use a port without authentication.
 pub(crate) fn log_reach(config: &Config) {
     let ports = ports(config);
     let told: Vec<String> = ports.iter().map(text).collect();

@@ -13,7 +13,7 @@ use tonic::{Request, Status};
 use super::{Access, AccessError, Authorized, Credentials, is_valid_password, open_ports};
 use crate::replica::host::Host;
 
-/// The method that forms a cluster.
+/// The path of the method that forms a cluster.
 const INIT: &str = "/quorate.admin.v1.Admin/Init";
 
 /// The access control that all ports share.
@@ -28,8 +28,7 @@ impl Gate {
         Arc::new(Self { host, access })
     }
 
-    /// Admits a client's request, or says why not. Every path of a request ends here: the layers of both client ports,
-    /// the fast path of small etcd requests, and that of forwarded ones.
+    /// Admits or rejects a client's request. Both the regular path and the fast path call this, on every port.
     pub(crate) fn authorize(
         &self,
         path: &str,
@@ -51,7 +50,7 @@ impl Gate {
             keys.map(Authorized::Checked)
         });
         match admitted {
-            // Before there is a cluster there is nobody else to ask.
+            // `Init` is exempt: before the cluster exists, there is no other replica that the client could try.
             Err(AccessError::UnknownToken) if path != INIT && !self.host.is_caught_up() => {
                 Err(AccessError::Behind)
             }
@@ -59,17 +58,16 @@ impl Gate {
         }
     }
 
-    /// Whether a token with this name and secret counts here.
+    /// Whether this replica knows an unexpired token with this name and secret.
     pub(crate) fn is_valid_password(&self, name: &str, secret: &str) -> bool {
         self.with_tokens(|tokens| is_valid_password(tokens, name, secret))
     }
 
-    /// Who makes a call, for people.
     fn caller_name(&self, extensions: &Extensions, headers: &HeaderMap) -> String {
         let known = |tokens: &KnownTokens| self.access.identify(tokens, extensions, headers);
         match self.with_tokens(known) {
             Ok(identity) => identity.to_string(),
-            // The token is unknown, which does not matter while roles are off.
+            // An invalid token is not an error while roles are disabled, so fall back to the address.
             Err(_) => {
                 let origin = call_origin::origin(extensions, headers);
                 let address = origin.and_then(|origin| origin.address);
@@ -81,7 +79,7 @@ impl Gate {
         }
     }
 
-    /// Who makes a call, for the caller itself.
+    /// Describes the client's identity and role, for the WhoAmI response.
     pub(crate) fn who_am_i(&self, request: &impl Credentials) -> WhoAmIResponse {
         let name = self.client_name(request);
         let held = request.with_credentials(|extensions, headers| self.held(extensions, headers));
@@ -124,16 +122,15 @@ impl Gate {
         }
     }
 
-    /// The keys that a caller may use, as the layer that checks callers has noted them at the request.
+    /// The etcd keys that the client may use, which the authorization layer has attached to the request.
     ///
-    /// # Errors
-    /// It has noted none, because the call's row in the table does not say that the method keeps to them.
+    /// Fails if none are attached, which means that the method table lacks `keeps_bounds` for this method.
     pub(crate) fn key_bounds<R>(&self, request: &Request<R>) -> Result<KeyBounds, Status> {
         if !self.host.config().access.enabled {
             return Ok(KeyBounds::all());
         }
-        let noted = request.extensions().get::<KeyBounds>();
-        noted.cloned().ok_or_else(permission_denied)
+        let attached = request.extensions().get::<KeyBounds>();
+        attached.cloned().ok_or_else(permission_denied)
     }
 
     /// The client's name in the audit trail, in events and in `quorate keys`.

@@ -23,7 +23,7 @@ use super::gate::Gate;
 use super::{AccessError, Authorized, Credentials};
 use crate::metrics;
 
-/// How long to wait for an unknown token: it may be new, and the log brings it.
+/// How long to wait before checking an unknown token again. It may be new and not yet applied on this replica.
 const TOKEN_DELAY: Duration = Duration::from_millis(200);
 /// Time between two checks of the credentials of an idle long-running request.
 const RECHECK: Duration = Duration::from_millis(500);
@@ -34,23 +34,22 @@ const CHECKED_HEADERS: [&str; 4] = [
     headers::CALLER,
     "content-type",
 ];
-/// etcd's words for a token that does not count. When client libraries read them, they ask for another one by name and
-/// password.
+/// etcd's error message for an invalid token. Client libraries match on it, and then authenticate again.
 const INVALID_TOKEN: &str = "etcdserver: invalid auth token";
 
-/// The layer.
+/// Applies the [`Gate`] to each request.
 #[derive(Clone)]
 pub(crate) struct GateLayer(pub(crate) Arc<Gate>);
 
-/// What access to a call depends on.
+/// The parts of a request that authorization depends on.
 #[derive(Clone)]
-struct Asked {
+struct RequestHead {
     path: String,
     extensions: http::Extensions,
     headers: HeaderMap,
 }
 
-impl Asked {
+impl RequestHead {
     fn of<B>(request: &http::Request<B>) -> Self {
         let headers = request.headers().iter();
         let headers = headers.filter(|(name, _)| CHECKED_HEADERS.contains(&name.as_str()));
@@ -68,14 +67,14 @@ impl Asked {
     }
 }
 
-impl Credentials for Asked {
+impl Credentials for RequestHead {
     fn with_credentials<T>(&self, check: impl FnOnce(&http::Extensions, &HeaderMap) -> T) -> T {
         check(&self.extensions, &self.headers)
     }
 }
 
-/// Notes at a call which keys its caller may use, where the method checks that.
-fn note<B>(request: &mut http::Request<B>, keys: Option<KeyBounds>) {
+/// Attaches the client's key bounds to the request, for the handler to check.
+fn attach_keys<B>(request: &mut http::Request<B>, keys: Option<KeyBounds>) {
     if let Some(keys) = keys {
         request.extensions_mut().insert(keys);
     }
@@ -87,12 +86,12 @@ impl Middleware for GateLayer {
     fn call<S: HttpService>(&self, inner: &mut S, mut request: http::Request<Body>) -> Handling<S> {
         let path = request.uri().path();
         let first = self.0.authorize(path, &request);
-        // Other calls are short, so their callers are checked only once.
+        // Only open-ended requests, such as watches, are checked again while they run.
         let is_long = Call::to(path).is_open_ended();
         let first = match first {
             Ok(Authorized::Unchecked) => return pass(inner, request),
             Ok(Authorized::Checked(keys)) if !is_long => {
-                note(&mut request, keys);
+                attach_keys(&mut request, keys);
                 return pass(inner, request);
             }
             first => first,
@@ -100,23 +99,23 @@ impl Middleware for GateLayer {
         let gate = self.0.clone();
         let mut inner = take_ready(inner);
         defer(async move {
-            let asked = Asked::of(&request);
+            let head = RequestHead::of(&request);
             let admitted = match first {
                 Err(AccessError::UnknownToken) => {
                     tokio::time::sleep(TOKEN_DELAY).await;
-                    asked.authorize(&gate)
+                    head.authorize(&gate)
                 }
                 first => first,
             };
             let keys = match admitted {
                 Ok(admitted) => admitted.keys(),
-                Err(refusal) => return Ok(refuse(&refusal, &asked)),
+                Err(error) => return Ok(reject(&error, &head)),
             };
-            note(&mut request, keys);
+            attach_keys(&mut request, keys);
             if !is_long {
                 return inner.call(request).await;
             }
-            call_while_admitted(inner, request, Arc::new(Admission { gate, asked })).await
+            call_while_admitted(inner, request, Arc::new(Admission { gate, head })).await
         })
     }
 }
@@ -124,13 +123,13 @@ impl Middleware for GateLayer {
 /// The credentials of a long-running request, to check them again.
 struct Admission {
     gate: Arc<Gate>,
-    asked: Asked,
+    head: RequestHead,
 }
 
 impl Admission {
     fn check(&self) -> Result<(), Status> {
-        let admitted = self.asked.authorize(&self.gate);
-        let rejected = |refusal| Status::unauthenticated(text_of(&refusal, &self.asked.path));
+        let admitted = self.head.authorize(&self.gate);
+        let rejected = |error| Status::unauthenticated(text_of(&error, &self.head.path));
         admitted.map(drop).map_err(rejected)
     }
 
@@ -146,8 +145,8 @@ impl Admission {
     }
 }
 
-/// Serves a long-running request until its client would be rejected: while it waits, and before each message in either
-/// direction.
+/// Serves a long-running request until its client loses access. Credentials are checked periodically, and before each
+/// message in either direction.
 async fn call_while_admitted<S>(
     mut inner: S,
     mut request: http::Request<Body>,
@@ -156,7 +155,7 @@ async fn call_while_admitted<S>(
 where
     S: Service<http::Request<Body>, Response = http::Response<Body>>,
 {
-    let call = Call::to(&admission.asked.path);
+    let call = Call::to(&admission.head.path);
     if call.sends_stream {
         let admission = admission.clone();
         let checked = move |frame| admission.check().and(frame);
@@ -165,7 +164,7 @@ where
     }
     let response = tokio::select! {
         biased;
-        // A lock that was acquired must reach its holder.
+        // The response has priority: a client that has acquired a lock must learn that it holds it.
         response = inner.call(request) => response?,
         status = admission.clone().revoked() => return Ok(status.into_http()),
     };
@@ -175,41 +174,41 @@ where
     })
 }
 
-/// The text for a caller of the method at this path.
-fn text_of<'a>(refusal: &'a AccessError, path: &str) -> &'a str {
-    let is_etcds = Call::is_etcd_path(path);
-    match refusal {
-        AccessError::UnknownToken | AccessError::ExpiredToken(_) if is_etcds => INVALID_TOKEN,
-        refusal => refusal.text(),
+/// The error message for a client of the method at `path`. etcd clients get etcd's message for an invalid token.
+fn text_of<'a>(error: &'a AccessError, path: &str) -> &'a str {
+    let is_etcd = Call::is_etcd_path(path);
+    match error {
+        AccessError::UnknownToken | AccessError::ExpiredToken(_) if is_etcd => INVALID_TOKEN,
+        error => error.text(),
     }
 }
 
-/// Refuses in the caller's own protocol.
-fn refuse(refusal: &AccessError, asked: &Asked) -> http::Response<Body> {
-    let text = text_of(refusal, &asked.path);
-    let is_denied = matches!(refusal, AccessError::Denied(_));
+/// Builds the error response in the client's protocol, gRPC or HTTP.
+fn reject(error: &AccessError, head: &RequestHead) -> http::Response<Body> {
+    let text = text_of(error, &head.path);
+    let is_denied = matches!(error, AccessError::Denied(_));
     let reason = if is_denied { "role" } else { "unknown" };
     metrics::CLIENTS_REJECTED.with([reason]).increment(1);
-    tracing::debug!(path = asked.path, "rejected a request: {}", refusal.text());
-    if is_grpc(&asked.headers) {
-        let status = match refusal {
+    tracing::debug!(path = head.path, "rejected a request: {}", error.text());
+    if is_grpc(&head.headers) {
+        let status = match error {
             AccessError::Denied(_) => Status::permission_denied(text),
             AccessError::Behind => Status::unavailable(text),
             _ => Status::unauthenticated(text),
         };
         return not_applied(status).into_http();
     }
-    let code = match refusal {
+    let code = match error {
         AccessError::Denied(_) => StatusCode::FORBIDDEN,
         AccessError::Behind => StatusCode::SERVICE_UNAVAILABLE,
         _ => StatusCode::UNAUTHORIZED,
     };
-    let mut answer = over_http(code, text);
+    let mut response = over_http(code, text);
     if code == StatusCode::UNAUTHORIZED {
         let scheme = HeaderValue::from_static("Bearer");
-        answer
+        response
             .headers_mut()
             .insert(header::WWW_AUTHENTICATE, scheme);
     }
-    answer
+    response
 }

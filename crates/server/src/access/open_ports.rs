@@ -16,7 +16,8 @@ pub(crate) fn of_request(extensions: &Extensions, headers: &HeaderMap) -> Option
     OpenPort::of_client(&call_origin::origin(extensions, headers)?.name)
 }
 
-/// Admits a request or rejects it, with the same result as [`Access::authorize`](crate::access::Access::authorize).
+/// Admits or rejects a request. The result has the same meaning as that of
+/// [`Access::authorize`](crate::access::Access::authorize).
 pub(crate) fn authorize(
     port: OpenPort,
     path: &str,

@@ -16,11 +16,11 @@ use tonic::{Request, Response, Status};
 use super::{EtcdServices, GrpcResult};
 use crate::metrics;
 
-/// How long a caller with a wrong password waits for its answer. A secret has 256 random bits, so this is not what keeps
-/// it from being guessed; it keeps those who try from using up a replica's time. Meanwhile the log may bring a new token.
-/// Some clients try every endpoint within one dial timeout of 2 s.
+/// How long the response to a wrong password is delayed. This limits the load from repeated attempts, and gives a new
+/// token time to be applied here; a 256-bit secret cannot be guessed anyway. The delay is short because some clients
+/// try every endpoint within one dial timeout of 2 s.
 const WRONG_PASSWORD_DELAY: Duration = Duration::from_millis(250);
-/// That of an etcd without users: they are not kept in its way.
+/// The auth revision of an etcd cluster without users. Quorate has tokens instead of etcd's users.
 const AUTH_REVISION: u64 = 1;
 
 #[tonic::async_trait]
@@ -33,7 +33,7 @@ impl Auth for EtcdServices {
         let api::AuthenticateRequest { name, password } = request.into_inner();
         if !self.gate.is_valid_password(&name, &password) {
             if !has_roles {
-                // Client libraries go on without a token then.
+                // After this error, client libraries continue without a token.
                 let text = "etcdserver: authentication is not enabled";
                 return Err(Status::failed_precondition(text));
             }
@@ -67,7 +67,7 @@ impl EtcdServices {
             && caller.is_none_or(|caller| OpenPort::of_client(&caller.name).is_none())
     }
 
-    /// The refusal of a name and a password that this replica does not know.
+    /// The error for a user name and password that this replica does not know.
     fn unknown_user(&self) -> Status {
         if !self.host.is_caught_up() {
             let text = "this replica is still catching up and may not know the user yet; try another replica";

@@ -16,125 +16,124 @@ use tonic::{Code, Status};
 use super::store_changes::CallerChanges;
 use crate::replica::host::Host;
 
-/// Seconds of a lease for a caller who has none, as in etcd.
+/// The TTL of the lease that is granted to a client that has none, as in etcd.
 const TTL_SECONDS: i64 = 60;
-/// How long a replica that stops waits for another leader to delete a key. Its port is open until then.
-const PARTING: Duration = Duration::from_secs(2);
+/// How long a stopping replica waits for the leader to delete a candidate's key. The port stays open meanwhile.
+const WITHDRAW_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// What a caller asks for.
+/// A client's request to acquire a lock or to win an election.
 pub(crate) struct Candidacy {
     pub(crate) host: Arc<Host>,
     pub(crate) changes: CallerChanges,
-    /// The watch memory of its connection.
+    /// The watch memory budget of the client's connection.
     pub(crate) share: WatchShare,
-    /// Of the lock, or of the election.
+    /// The name of the lock or election.
     pub(crate) name: Bytes,
-    /// 0: the caller has none.
+    /// The client's lease, or 0 if it has none.
     pub(crate) lease: i64,
     pub(crate) value: Bytes,
-    /// For a caller whose key is gone before its turn.
+    /// The error message if the client's key is deleted while it waits.
     pub(crate) lost: &'static str,
 }
 
-/// What a caller has whose turn it is.
+/// The result of acquiring a lock or winning an election.
 pub(crate) struct Turn {
     pub(crate) candidate: Candidate,
     pub(crate) lease: i64,
-    /// The store's revision when its turn came.
+    /// The store's revision when the wait ended.
     pub(crate) revision: i64,
 }
 
-/// The end of a wait without an outcome.
-fn gone() -> Status {
+/// The error for a wait that was interrupted.
+fn interrupted() -> Status {
     Status::unavailable("the client disconnected, or this replica is stopping")
 }
 
 impl Candidacy {
-    /// Waits for the caller's turn. When the caller gives up, its key is deleted.
+    /// Waits until the client holds the lock or is elected. If the client cancels, its key is deleted.
     ///
-    /// # Errors
-    /// Its lease has ended, this replica stops, or no leader answers.
+    /// Fails if the lease expires, this replica stops, or no leader responds.
     pub(crate) async fn turn(self) -> Result<Turn, Status> {
-        let (answer, turn) = oneshot::channel();
-        // A task of its own, because it has to delete the key after the caller has gone.
-        tokio::spawn(run_once("etcd-candidate", self.run(answer)));
-        turn.await.unwrap_or_else(|_| Err(gone()))
+        let (reply, turn) = oneshot::channel();
+        // A separate task, because it must delete the key after the client has disconnected.
+        tokio::spawn(run_once("etcd-candidate", self.run(reply)));
+        turn.await.unwrap_or_else(|_| Err(interrupted()))
     }
 
-    async fn run(self, mut answer: oneshot::Sender<Result<Turn, Status>>) {
-        // It enters even if the caller has gone meanwhile: only then is it known what to delete.
+    async fn run(self, mut reply: oneshot::Sender<Result<Turn, Status>>) {
+        // Not canceled if the client disconnects: only the response shows which key to delete.
         let (candidate, lease) = match self.enter().await {
             Ok(entered) => entered,
-            Err(refusal) => {
-                // The caller may have gone.
-                let _ = answer.send(Err(refusal));
+            Err(error) => {
+                // The client may have disconnected.
+                let _ = reply.send(Err(error));
                 return;
             }
         };
         let revision = tokio::select! {
             revision = self.wait(&candidate) => revision,
-            () = answer.closed() => Err(gone()),
+            () = reply.closed() => Err(interrupted()),
         };
-        let refused = match revision {
+        let failed = match revision {
             Ok(revision) => {
                 let turn = Turn {
                     candidate: candidate.clone(),
                     lease,
                     revision,
                 };
-                match answer.send(Ok(turn)) {
+                match reply.send(Ok(turn)) {
                     Ok(()) => return,
                     Err(_) => None,
                 }
             }
-            Err(refusal) => Some((answer, refusal)),
+            Err(error) => Some((reply, error)),
         };
         self.withdraw(&candidate, lease).await;
-        if let Some((answer, refusal)) = refused {
-            let _ = answer.send(Err(refusal));
+        if let Some((reply, error)) = failed {
+            let _ = reply.send(Err(error));
         }
     }
 
-    /// Makes the candidate. Returns it with its lease.
+    /// Creates the candidate's key, and a lease if the client has none. Returns the candidate and the lease ID.
     async fn enter(&self) -> Result<(Candidate, i64), Status> {
         let lease = match self.lease {
             0 => self.changes.grant(TTL_SECONDS).await?,
             lease => lease,
         };
         let enter = enter(&self.name, lease, self.value.clone());
-        let answer = self.changes.txn(&enter).await?;
-        let candidate = Candidate::entered(self.name.clone(), &answer);
+        let response = self.changes.txn(&enter).await?;
+        let candidate = Candidate::entered(self.name.clone(), &response);
         let candidate =
             candidate.ok_or_else(|| Status::internal("unexpected response from the leader"))?;
         Ok((candidate, lease))
     }
 
-    /// Waits until nobody is before the candidate. Returns the store's revision then.
+    /// Waits until all earlier candidates are gone. Returns the store's revision at that point.
     async fn wait(&self, candidate: &Candidate) -> Result<i64, Status> {
-        let told = |error: EtcdError| error.to_grpc();
+        let to_status = |error: EtcdError| error.to_grpc();
         let replica = self.host.member()?;
         if replica
             .etcd()
             .wait_turn(candidate, self.share.clone())
             .await
-            .map_err(told)?
+            .map_err(to_status)?
         {
             return Ok(candidate.claimed);
         }
-        // The lease may have ended elsewhere.
+        // The lease may have expired without this replica having applied that yet.
         self.host.member()?.catch_up().await?;
         let own = replica.etcd().range(candidate.own_key()).await;
-        let own = own.map_err(told)?;
+        let own = own.map_err(to_status)?;
         if !candidate.is_there(&own.kvs) {
             return Err(Status::unknown(self.lost));
         }
         Ok(own.header.map_or(0, |header| header.revision))
     }
 
-    /// Deletes the candidate's key, and the lease that was made for it.
+    /// Deletes the candidate's key, and its lease if [`Self::enter`] granted one.
     async fn withdraw(&self, candidate: &Candidate, lease: i64) {
         let withdraw = async {
-            // First as the client, because a leader of an earlier release has no other way.
+            // Try the client's credentials first, because a leader of an earlier release lacks the Withdraw RPC.
             let as_client = match self.lease {
                 0 => self.changes.revoke(lease).await,
                 _ => self.changes.txn(&candidate.withdraw()).await.map(drop),
@@ -154,8 +153,8 @@ impl Candidacy {
             self.host.member()?.send_to_leader(&request).await
         };
         let withdrawn = if self.host.is_stopping() {
-            let withdrawn = timeout(PARTING, withdraw).await;
-            withdrawn.unwrap_or_else(|_| Err(gone()))
+            let withdrawn = timeout(WITHDRAW_TIMEOUT, withdraw).await;
+            withdrawn.unwrap_or_else(|_| Err(interrupted()))
         } else {
             withdraw.await
         };

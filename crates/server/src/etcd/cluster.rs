@@ -10,7 +10,7 @@ use super::{EtcdServices, GrpcResult};
 use crate::membership::attributes::attributes_of;
 
 impl EtcdServices {
-    /// All members, also those that are down.
+    /// All members, including those that are down.
     fn members(&self) -> Result<Vec<api::Member>, Status> {
         let scheme = if self.host.config().peer_insecure {
             "http"

@@ -26,7 +26,7 @@ use super::lock::{LockServices, without_code};
 use super::response_header;
 use crate::replica::host::Host;
 
-/// The refusal of a key that is not that of who is elected.
+/// etcd's error message for a key that is not the elected leader's.
 const NOT_ELECTED: &str = "election: not leader";
 
 fn no_key() -> Status {
@@ -34,12 +34,12 @@ fn no_key() -> Status {
 }
 
 impl LockServices {
-    /// Carries out a transaction as the leader.
+    /// Executes a transaction on this replica, which must be the Raft leader.
     async fn txn(&self, txn: TxnRequest) -> Result<TxnResponse, Status> {
         let replica = self.services.host.member()?;
-        let answer = replica.etcd().txn("", txn).await;
-        let answer = self.services.with_header(answer).map_err(without_code)?;
-        Ok(answer.into_inner())
+        let response = replica.etcd().txn("", txn).await;
+        let response = self.services.with_header(response).map_err(without_code)?;
+        Ok(response.into_inner())
     }
 }
 
@@ -61,7 +61,7 @@ impl Election for LockServices {
         let turn = candidacy.turn().await.map_err(without_code)?;
         let candidate = turn.candidate;
         Ok(Response::new(CampaignResponse {
-            // Unlike for a lock, this is from before the wait.
+            // Unlike Lock, Campaign returns the revision from before the wait.
             header: Some(response_header(
                 self.services.host.member()?,
                 candidate.claimed,
@@ -81,11 +81,11 @@ impl Election for LockServices {
         let LeaderKey {
             key, rev, lease, ..
         } = leader.ok_or_else(no_key)?;
-        let answer = self.txn(proclaim(key, rev, lease, value)).await?;
-        if !answer.succeeded {
+        let response = self.txn(proclaim(key, rev, lease, value)).await?;
+        if !response.succeeded {
             return Err(Status::unknown(NOT_ELECTED));
         }
-        let header = answer.header;
+        let header = response.header;
         Ok(Response::new(ProclaimResponse { header }))
     }
 
@@ -124,13 +124,13 @@ impl Election for LockServices {
             name,
             watch: self.services.open_watch(create, bounds, share, client)?,
             observer: Observer::default(),
-            untold: VecDeque::new(),
+            pending: VecDeque::new(),
         };
-        let told = stream::unfold(observation, |mut observation| async move {
+        let responses = stream::unfold(observation, |mut observation| async move {
             let next = observation.next().await?;
             Some((next, observation))
         });
-        Ok(Response::new(told.boxed()))
+        Ok(Response::new(responses.boxed()))
     }
 
     async fn resign(&self, request: Request<ResignRequest>) -> GrpcResult<ResignResponse> {
@@ -141,7 +141,7 @@ impl Election for LockServices {
     }
 }
 
-/// Who is elected as this replica has it, with the header for the answer.
+/// Reads the elected candidate from this replica's state. Also returns the response header.
 async fn elected(host: &Host, name: &[u8]) -> Result<(ResponseHeader, Option<KeyValue>), Status> {
     let found = host.member()?.etcd().range(first_candidate(name)).await;
     let found = found.map_err(|error| without_code(error.to_grpc()))?;
@@ -152,51 +152,51 @@ async fn elected(host: &Host, name: &[u8]) -> Result<(ResponseHeader, Option<Key
     ))
 }
 
-/// Tells one caller who is elected, from a watch on all candidates.
+/// The state of one Observe stream, which follows the elected candidate by watching all candidates.
 struct Observation {
     host: Arc<Host>,
     name: Bytes,
     watch: WatchAnswers,
     observer: Observer,
-    untold: VecDeque<LeaderResponse>,
+    pending: VecDeque<LeaderResponse>,
 }
 
 impl Observation {
     async fn next(&mut self) -> Option<Result<LeaderResponse, Status>> {
         loop {
-            if let Some(next) = self.untold.pop_front() {
+            if let Some(next) = self.pending.pop_front() {
                 return Some(Ok(next));
             }
-            let heard = match self.watch.next().await? {
-                Ok(answer) => match answer.into_response() {
-                    Ok(answer) => self.hear(answer).await,
+            let handled = match self.watch.next().await? {
+                Ok(response) => match response.into_response() {
+                    Ok(response) => self.handle(response).await,
                     Err(error) => Err(Status::internal(error.to_string())),
                 },
                 Err(end) => Err(end),
             };
-            if let Err(end) = heard {
+            if let Err(end) = handled {
                 self.watch = stream::empty().boxed();
                 return Some(Err(end));
             }
         }
     }
 
-    async fn hear(&mut self, answer: WatchResponse) -> Result<(), Status> {
-        if answer.canceled {
-            return Err(Status::unavailable(match &*answer.cancel_reason {
+    async fn handle(&mut self, response: WatchResponse) -> Result<(), Status> {
+        if response.canceled {
+            return Err(Status::unavailable(match &*response.cancel_reason {
                 "" => "the client is reading too slowly; call Observe again",
                 reason => reason,
             }));
         }
-        if answer.created {
-            return self.look().await;
+        if response.created {
+            return self.read_elected().await;
         }
-        for event in &answer.events {
+        for event in &response.events {
             match self.observer.hear(event) {
                 Observed::Nothing => {}
-                Observed::Changed => self.look().await?,
-                Observed::Proclaimed(kv) => self.untold.push_back(LeaderResponse {
-                    header: answer.header,
+                Observed::Changed => self.read_elected().await?,
+                Observed::Proclaimed(kv) => self.pending.push_back(LeaderResponse {
+                    header: response.header,
                     kv: Some(kv),
                 }),
             }
@@ -204,11 +204,11 @@ impl Observation {
         Ok(())
     }
 
-    /// Reads who is elected.
-    async fn look(&mut self) -> Result<(), Status> {
+    /// Reads the elected candidate, and queues a response if there is one.
+    async fn read_elected(&mut self) -> Result<(), Status> {
         let (header, elected) = elected(&self.host, &self.name).await?;
         self.observer.see(header.revision, elected.as_ref());
-        self.untold.extend(elected.map(|kv| LeaderResponse {
+        self.pending.extend(elected.map(|kv| LeaderResponse {
             header: Some(header),
             kv: Some(kv),
         }));

@@ -41,7 +41,7 @@ const READS_MAX: usize = 32;
 /// A read with a larger response takes the regular path, which streams it to a client that may be slow.
 const RESPONSE_BYTES_MAX: usize = 256 << 10;
 /// Headers that do not affect the response. A request with any other header takes the regular path.
-const PLAIN: [&str; 14] = [
+const PLAIN_HEADERS: [&str; 14] = [
     "content-type",
     "te",
     "user-agent",
@@ -50,11 +50,11 @@ const PLAIN: [&str; 14] = [
     "grpc-timeout",
     "authorization",
     "token",
-    // It requires a leader, and so does the fast path.
+    // This header requires a leader, which the fast path requires anyway.
     "hasleader",
-    // etcd uses it only for a metric.
+    // etcd uses this header only for a metric.
     "client-api-version",
-    // It is checked only for browsers, which never take the fast path.
+    // The host is checked only for browsers, which never take the fast path.
     "host",
     "traceparent",
     "tracestate",
@@ -65,10 +65,10 @@ const FORWARDING: [&str; 2] = [headers::FORWARDED, headers::CALLER];
 
 fn has_plain_headers(headers: &HeaderMap) -> bool {
     let mut names = headers.keys().map(HeaderName::as_str);
-    names.all(|name| PLAIN.contains(&name)) && !is_browser(headers)
+    names.all(|name| PLAIN_HEADERS.contains(&name)) && !is_browser(headers)
 }
 
-/// A replica's fast path.
+/// The fast path of one replica, shared by all connections.
 pub(crate) struct EtcdFastPath {
     services: EtcdServices,
     forward: ForwardLayer,
@@ -91,7 +91,7 @@ struct Queued {
     exchange: Exchange,
 }
 
-/// What it takes to respond to a client.
+/// The state that is needed to respond to a queued request.
 struct Exchange {
     http: FastRequest,
     caller: Arc<Caller>,
@@ -108,7 +108,7 @@ impl Exchange {
 }
 
 impl EtcdFastPath {
-    /// `forward`, `budget` and `errors` must be those of the regular path.
+    /// `forward`, `budget` and `errors` must be the instances that the regular path uses.
     pub(crate) fn new(
         services: EtcdServices,
         forward: ForwardLayer,
@@ -126,7 +126,8 @@ impl EtcdFastPath {
         })
     }
 
-    /// Decides whether a request with plain headers takes the fast path, from a client or from a follower.
+    /// Decodes and authorizes a request from a client or a follower. Returns `None` if it must take the regular path.
+    /// The caller has already checked the headers.
     fn accept(&self, path: &str, body: &Bytes, sender: &impl Credentials) -> Option<Accepted> {
         let request = KvRequest::read(path, body)?;
         let is_suitable = match self.services.host.leader() {
@@ -283,7 +284,7 @@ impl RelayFastPath for EtcdFastPath {
         self: Arc<Self>,
         relayed: &RelayedRequest<'_>,
     ) -> Option<BoxFuture<'static, Result<Bytes, Status>>> {
-        let is_plain = |name: &str| PLAIN.contains(&name) || FORWARDING.contains(&name);
+        let is_plain = |name: &str| PLAIN_HEADERS.contains(&name) || FORWARDING.contains(&name);
         let is_leader = self.services.host.leader() == LeaderLocation::Here;
         if !is_leader || !relayed.header_names().all(is_plain) {
             return None;

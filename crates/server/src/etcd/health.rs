@@ -16,7 +16,7 @@ use tonic::Status;
 use crate::monitor::status;
 use crate::replica::host::Host;
 
-/// What `/livez` and `/readyz` look at.
+/// The individual checks of `/livez` and `/readyz`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Check {
     DataCorruption,
@@ -52,7 +52,7 @@ struct Health {
     reason: String,
 }
 
-/// Whether callers are served through this replica, and writes are taken.
+/// Reports whether this replica serves clients and the cluster accepts writes.
 async fn health(
     State(host): State<Arc<Host>>,
     RawQuery(query): RawQuery,
@@ -67,24 +67,24 @@ async fn health(
 fn problem(host: &Host, query: &str) -> Option<String> {
     let replica = match host.member() {
         Ok(replica) => replica,
-        Err(refusal) => return Some(refusal.message().to_owned()),
+        Err(error) => return Some(error.message().to_owned()),
     };
     if replica.consensus().writes_forbidden().is_some() && !has(query, "exclude", "NOSPACE") {
         return Some("ALARM NOSPACE".to_owned());
     }
     if has(query, "serializable", "true") {
-        return read(host).err().map(|refusal| refusal.message().to_owned());
+        return read(host).err().map(|error| error.message().to_owned());
     }
     let report = status::health(host);
     (!report.is_ready()).then_some(report.reason)
 }
 
 async fn livez(State(host): State<Arc<Host>>, RawQuery(query): RawQuery) -> (StatusCode, String) {
-    checked(&host, LIVE, &query.unwrap_or_default()).await
+    run_checks(&host, LIVE, &query.unwrap_or_default()).await
 }
 
 async fn readyz(State(host): State<Arc<Host>>, RawQuery(query): RawQuery) -> (StatusCode, String) {
-    checked(&host, READY, &query.unwrap_or_default()).await
+    run_checks(&host, READY, &query.unwrap_or_default()).await
 }
 
 /// Whether a query has this parameter with this value.
@@ -94,14 +94,14 @@ fn has(query: &str, name: &str, value: &str) -> bool {
         .any(|part| part.split_once('=') == Some((name, value)))
 }
 
-/// Whether a query asks for the outcome of each check. Any value will do.
+/// Whether a query asks for the outcome of each check. The parameter's value is ignored.
 fn is_verbose(query: &str) -> bool {
     query
         .split('&')
         .any(|part| part == "verbose" || part.starts_with("verbose="))
 }
 
-/// Reads from this replica's own rows.
+/// Performs a serializable read of this replica's state.
 fn read(host: &Host) -> Result<(), Status> {
     let head = host.member()?.etcd().head();
     head.map_err(|error| error.to_grpc())?;
@@ -120,7 +120,7 @@ impl Check {
 
     async fn run(self, host: &Host) -> Result<(), Status> {
         match self {
-            // A replica with damaged data ends.
+            // A replica that detects corruption exits, so a running one always passes.
             Self::DataCorruption => Ok(()),
             Self::SerializableRead => read(host),
             Self::LinearizableRead => {
@@ -136,7 +136,7 @@ impl Check {
 }
 
 /// Runs the checks that the query does not exclude.
-async fn checked(host: &Host, checks: &[Check], query: &str) -> (StatusCode, String) {
+async fn run_checks(host: &Host, checks: &[Check], query: &str) -> (StatusCode, String) {
     let mut found = Vec::new();
     for check in checks {
         if !has(query, "exclude", check.name()) {
@@ -146,18 +146,18 @@ async fn checked(host: &Host, checks: &[Check], query: &str) -> (StatusCode, Str
     told(&found, is_verbose(query))
 }
 
-/// The answer to these outcomes. A failure always comes with all of them.
+/// Formats the outcomes as an HTTP response. If any check failed, all outcomes are listed.
 fn told(found: &[(Check, Result<(), Status>)], is_verbose: bool) -> (StatusCode, String) {
-    let is_well = found.iter().all(|(_, outcome)| outcome.is_ok());
+    let is_healthy = found.iter().all(|(_, outcome)| outcome.is_ok());
     let lines = found.iter().map(|(check, outcome)| match outcome {
         Ok(()) => format!("[+]{} ok\n", check.name()),
         Err(problem) => format!("[-]{} failed: {}\n", check.name(), problem.message()),
     });
-    let mut text = match is_verbose || !is_well {
+    let mut text = match is_verbose || !is_healthy {
         true => lines.collect(),
         false => String::new(),
     };
-    if !is_well {
+    if !is_healthy {
         return (StatusCode::SERVICE_UNAVAILABLE, text);
     }
     text.push_str("ok\n");

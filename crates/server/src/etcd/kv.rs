@@ -1,5 +1,5 @@
-//! The etcd gRPC services. [`EtcdServer`](quorate_etcd_server::EtcdServer) executes the requests; this module adds
-//! response headers and makes reads wait for the Raft log to be applied.
+//! The etcd KV, Watch and Lease services. [`EtcdServer`](quorate_etcd_server::EtcdServer) executes the requests; this
+//! module adds response headers and makes reads wait for the Raft log to be applied.
 
 use futures::stream::BoxStream;
 use futures::{FutureExt, Stream, StreamExt};
@@ -20,17 +20,17 @@ use super::response_header;
 use super::{EtcdServices, GrpcResult};
 use crate::replica::leader_requests::RenewLease;
 
-/// Leases of one stream that are renewed at a time. Clients expect the answers in their order.
-const RENEWED_MAX: usize = 16;
+/// Maximum number of concurrent renewals on one keep-alive stream. Responses are sent in request order.
+const IN_FLIGHT_MAX: usize = 16;
 
-/// An answer with a header.
+/// An etcd response that has a header.
 pub(super) trait Headed {
     fn header(&mut self) -> &mut Option<ResponseHeader>;
 }
 
 macro_rules! headed {
-    ($($answer:ident),* $(,)?) => {
-        $(impl Headed for api::$answer {
+    ($($response:ident),* $(,)?) => {
+        $(impl Headed for api::$response {
             fn header(&mut self) -> &mut Option<ResponseHeader> {
                 &mut self.header
             }
@@ -51,7 +51,7 @@ headed! {
 }
 
 impl EtcdServices {
-    /// Who asks for a change that may delete many keys. Events tell it; for other changes nobody asks.
+    /// The client's name for the event that reports a mass deletion. Empty if the request cannot delete many keys.
     fn deleter<R>(&self, request: &Request<R>, may_delete_many: bool) -> String {
         if !may_delete_many {
             return String::new();
@@ -59,7 +59,7 @@ impl EtcdServices {
         trail_text(&self.gate.client_name(request))
     }
 
-    /// Counts a request that writes this key.
+    /// Counts a write of `key` in the client activity statistics.
     fn count_write<R: Message>(
         &self,
         request: &Request<R>,
@@ -76,22 +76,21 @@ impl EtcdServices {
         Ok(())
     }
 
-    /// Completes the header of the etcd server's answer, which has only the revision.
-    pub(super) fn with_header<T: Headed>(&self, answer: EtcdResult<T>) -> GrpcResult<T> {
-        let mut answer = answer.map_err(|error| error.to_grpc())?;
-        let header = answer.header();
+    /// Completes the header of an `EtcdServer` response, which contains only the revision.
+    pub(super) fn with_header<T: Headed>(&self, response: EtcdResult<T>) -> GrpcResult<T> {
+        let mut response = response.map_err(|error| error.to_grpc())?;
+        let header = response.header();
         let revision = header.as_ref().map_or(0, |header| header.revision);
         *header = Some(response_header(self.host.member()?, revision));
-        Ok(Response::new(answer))
+        Ok(Response::new(response))
     }
 
-    /// Counts the response to a write towards the memory of calls before the write is applied: afterwards it cannot be
-    /// rejected.
+    /// Reserves memory for the response to a write. It must run first: an applied write cannot be rejected.
     fn reserve_response<R: ReturnsKeys + NamesKeys>(
         &self,
         request: &Request<R>,
     ) -> Result<(), Status> {
-        // Small calls have none; they come here only if their responses are small.
+        // Requests on the fast path have no `CallMemory`. Their responses are known to be small.
         let Some(memory) = request.extensions().get::<CallMemory>() else {
             return Ok(());
         };
@@ -105,7 +104,7 @@ impl EtcdServices {
     }
 
     /// Renews the lease that one keep-alive message names.
-    async fn kept_alive(
+    async fn keep_alive(
         &self,
         request: Result<api::LeaseKeepAliveRequest, Status>,
         bounds: &KeyBounds,
@@ -114,7 +113,7 @@ impl EtcdServices {
         let request = request?;
         self.check_within(bounds, &request)?;
         let id = request.id;
-        // Its revision is none that came after the renewal.
+        // The header is read first, so that its revision is not later than the renewal.
         let header = Some(self.header()?);
         let Ok(_permit) = self.renewals.try_acquire() else {
             return Err(Status::resource_exhausted("etcdserver: too many requests"));
@@ -126,7 +125,7 @@ impl EtcdServices {
         Ok(api::LeaseKeepAliveResponse { header, id, ttl })
     }
 
-    /// Serves a stream of watches. Those of keys beyond the `bounds` are refused.
+    /// Serves a watch stream. Watches on keys outside `bounds` are rejected.
     pub(super) fn open_watch(
         &self,
         requests: impl Stream<Item = Result<api::WatchRequest, Status>> + Send + 'static,
@@ -151,7 +150,7 @@ impl EtcdServices {
             .watch(requests, caught_up, header, bounds, share, client))
     }
 
-    /// The header of an answer that holds no keys.
+    /// The header for a response that contains no keys, with this replica's current revision.
     pub(super) fn header(&self) -> Result<ResponseHeader, Status> {
         let head = self.host.member()?.etcd().head();
         let head = head.map_err(|error| error.to_grpc())?;
@@ -159,7 +158,7 @@ impl EtcdServices {
     }
 }
 
-/// The watch memory of the connection that a request came over.
+/// The watch memory budget of the request's connection.
 pub(super) fn watch_share<R>(request: &Request<R>) -> WatchShare {
     let caller = request.extensions().get::<Caller>();
     caller.map_or_else(WatchShare::default, |caller| caller.line.watch_share())
@@ -175,18 +174,18 @@ pub(super) fn deletes_ranges(txn: &api::TxnRequest) -> bool {
     })
 }
 
-/// A method that the etcd server answers, if the caller may use the keys that it names.
+/// Checks that the client may use the request's keys, calls the `EtcdServer` method, and completes the header.
 macro_rules! asked {
     ($self:ident, $request:ident, $method:ident $(, $who:expr)?) => {{
         $self.check_keys(&$request)?;
         let replica = $self.host.member()?;
-        let answer = replica.etcd().$method($($who,)? $request.into_inner()).await;
-        $self.with_header(answer)
+        let response = replica.etcd().$method($($who,)? $request.into_inner()).await;
+        $self.with_header(response)
     }};
 }
 
 impl EtcdServices {
-    /// Reads keys as they are applied here.
+    /// Reads from this replica's applied state, without waiting for it to catch up.
     pub(super) async fn run_range(
         &self,
         request: Request<api::RangeRequest>,
@@ -268,8 +267,8 @@ impl Watch for EtcdServices {
         let bounds = self.gate.key_bounds(&request)?;
         let share = watch_share(&request);
         let client = self.gate.client_name(&request);
-        let answers = self.open_watch(request.into_inner(), bounds, share, client)?;
-        Ok(Response::new(answers))
+        let responses = self.open_watch(request.into_inner(), bounds, share, client)?;
+        Ok(Response::new(responses))
     }
 }
 
@@ -316,11 +315,11 @@ impl Lease for EtcdServices {
             name: self.gate.client_name(&request).into(),
             direct_ip: direct.and_then(|caller| Some(caller.address?.ip().to_canonical())),
         };
-        let answers = request.into_inner().map(move |request| {
+        let responses = request.into_inner().map(move |request| {
             let (services, bounds, client) = (services.clone(), bounds.clone(), client.clone());
-            async move { services.kept_alive(request, &bounds, client).await }
+            async move { services.keep_alive(request, &bounds, client).await }
         });
-        Ok(Response::new(answers.buffered(RENEWED_MAX).boxed()))
+        Ok(Response::new(responses.buffered(IN_FLIGHT_MAX).boxed()))
     }
 
     async fn lease_time_to_live(
@@ -339,7 +338,7 @@ impl Lease for EtcdServices {
     }
 }
 
-/// Refuses what Quorate does in another way.
+/// Rejects a method that Quorate does not support. `instead` names the alternative.
 pub(super) fn unsupported<T>(instead: &str) -> GrpcResult<T> {
     Err(Status::unimplemented(format!(
         "not supported through the etcd API: {instead}"

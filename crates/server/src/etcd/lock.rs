@@ -13,7 +13,7 @@ use super::response_header;
 use super::store_changes::StoreChanges;
 use super::{EtcdServices, GrpcResult};
 
-/// etcd's services for locks and elections. This replica waits with their callers, and the leader makes their changes.
+/// The etcd Lock and Election services. Clients wait on this replica, and the leader executes their writes.
 #[derive(Clone)]
 pub(crate) struct LockServices {
     pub(super) services: EtcdServices,
@@ -21,7 +21,7 @@ pub(crate) struct LockServices {
 }
 
 impl LockServices {
-    /// `forward` passes changes on to the leader.
+    /// `forward` sends writes to the leader.
     pub(crate) fn new(services: &EtcdServices, forward: &ForwardLayer) -> Self {
         Self {
             services: services.clone(),
@@ -30,13 +30,13 @@ impl LockServices {
     }
 }
 
-/// A refusal as etcd sends it: these services are clients of its store, and lose the codes of what that refuses.
-pub(super) fn without_code(refusal: Status) -> Status {
-    match refusal.code() {
+/// Maps store errors to `Unknown`, as etcd does: its Lock and Election services are store clients that drop the code.
+pub(super) fn without_code(error: Status) -> Status {
+    match error.code() {
         Code::InvalidArgument | Code::NotFound | Code::FailedPrecondition | Code::OutOfRange => {
-            Status::unknown(refusal.message())
+            Status::unknown(error.message())
         }
-        _ => refusal,
+        _ => error,
     }
 }
 

@@ -22,7 +22,7 @@ use crate::monitor;
 use crate::monitor::status::health;
 
 impl EtcdServices {
-    /// The alarms that etcd knows, of which there is one here: writes are refused because disks are nearly full.
+    /// The active etcd alarms. Only NOSPACE is possible: writes are rejected because disks are nearly full.
     fn alarms(&self) -> Result<Vec<api::AlarmMember>, Status> {
         let replica = self.host.member()?;
         let consensus = replica.consensus();
@@ -40,7 +40,7 @@ impl EtcdServices {
         hash.map_err(|error| error.to_grpc())
     }
 
-    /// Opens a file beside this replica's data. It has no name, so nothing is left of it.
+    /// Creates an unnamed temporary file in the data directory, which disappears when it is closed.
     fn scratch(&self) -> io::Result<File> {
         let replica = self.host.replica();
         if !replica.is_some_and(|replica| replica.health().has_disk_space()) {
@@ -57,7 +57,7 @@ impl Maintenance for EtcdServices {
         let (action, kind) = (request.get_ref().action(), request.get_ref().alarm());
         let mut alarms = match action {
             AlarmAction::Get => self.alarms()?,
-            // This tells what was disarmed. An alarm ends by itself when there is room again.
+            // The response lists the disarmed alarms: none, because NOSPACE clears automatically once space is freed.
             AlarmAction::Deactivate => Vec::new(),
             AlarmAction::Activate => {
                 return unsupported(
@@ -89,7 +89,7 @@ impl Maintenance for EtcdServices {
             format!("memberID:{} alarm:{kind} ", alarm.member_id)
         }));
         let disk_bytes = replica.consensus().store().disk_bytes();
-        // The files are compressed, so keys and values can be larger.
+        // The files are compressed, so the logical size can exceed the size on disk.
         let used_bytes = head
             .live_bytes
             .saturating_add(head.past_bytes)
@@ -106,7 +106,7 @@ impl Maintenance for EtcdServices {
             errors,
             is_learner: raft.role == RaftRole::Learner,
             storage_version: CLUSTER_VERSION.to_owned(),
-            // Only the disks limit the size.
+            // There is no quota: only disk space limits the size.
             db_size_quota: 0,
             downgrade_info: Some(api::DowngradeInfo::default()),
         }))

@@ -18,12 +18,12 @@ const APPLY_TIMEOUT: Duration = Duration::from_secs(5);
 /// Bytes before the message in a gRPC frame.
 const PREFIX_BYTES: usize = 5;
 
-/// The newest writes that this replica has acknowledged for the leader.
+/// The position of the latest writes that this replica has forwarded and acknowledged.
 #[derive(Default)]
 pub(crate) struct OwnWrites {
-    /// Of small calls, whose responses have no headers.
+    /// The highest revision written on the fast path, whose responses have no header with the log index.
     revision: AtomicI64,
-    /// The log index of all others.
+    /// The highest log index written on the regular path.
     index: AtomicU64,
 }
 
@@ -36,9 +36,9 @@ impl OwnWrites {
         }
     }
 
-    /// Records the revision in the leader's response to a small call, framed as in gRPC.
+    /// Records the revision in the leader's response on the fast path. `framed` is a gRPC frame.
     pub(super) fn note_revision(&self, framed: &Bytes) {
-        // Every response has its header in the same field, and this one has no other.
+        // All responses have the header in the same field, so any of them decodes as this header-only message.
         let response = framed.get(PREFIX_BYTES..).map(LeaseRevokeResponse::decode);
         if let Some(Ok(LeaseRevokeResponse {
             header: Some(header),
@@ -48,10 +48,7 @@ impl OwnWrites {
         }
     }
 
-    /// Waits until this replica has applied every write that it has acknowledged.
-    ///
-    /// # Errors
-    /// It lags too far behind the leader.
+    /// Waits until this replica has applied every write that it has acknowledged. Fails after [`APPLY_TIMEOUT`].
     pub(crate) async fn wait_applied(&self, replica: &Replica) -> Result<(), Status> {
         let (revision, index) = (
             self.revision.load(Ordering::Acquire),

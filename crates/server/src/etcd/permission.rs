@@ -8,12 +8,12 @@ use super::EtcdServices;
 use crate::metrics;
 
 impl EtcdServices {
-    /// Refuses a request that names other keys than its caller may use.
+    /// Rejects a request that names keys outside the client's key bounds.
     pub(super) fn check_keys<R: NamesKeys>(&self, request: &Request<R>) -> Result<(), Status> {
         self.check_within(&self.gate.key_bounds(request)?, request.get_ref())
     }
 
-    /// Refuses a message that names keys beyond these bounds, or a lease with such a key.
+    /// Rejects a message that names a key outside `bounds`, or a lease to which such a key is attached.
     pub(super) fn check_within(
         &self,
         bounds: &KeyBounds,

@@ -24,7 +24,7 @@ use super::EtcdServices;
 use crate::replica::host::Host;
 use crate::replica::leader_requests::retryable_status;
 
-/// Makes changes at the leader.
+/// KV and Lease clients that send their requests to the leader.
 #[derive(Clone)]
 pub(crate) struct StoreChanges {
     host: Arc<Host>,
@@ -32,17 +32,17 @@ pub(crate) struct StoreChanges {
     leases: LeaseClient<Forward<LeaseServer<EtcdServices>>>,
 }
 
-/// Makes changes at the leader for one caller.
+/// Sends writes to the leader with the credentials of one client.
 pub(crate) struct CallerChanges {
     all: StoreChanges,
     caller: Option<Caller>,
     token: Option<MetadataValue<Ascii>>,
-    /// For this replica when it leads: there is no layer then that checks the caller again, and notes them.
+    /// Needed when this replica leads, because the request then skips the layer that attaches the key bounds.
     bounds: Option<KeyBounds>,
 }
 
 impl StoreChanges {
-    /// `forward` passes calls on to the leader. If this replica leads, `services` carry them out.
+    /// `forward` sends requests to the leader. If this replica leads, `services` executes them.
     pub(crate) fn new(host: Arc<Host>, services: &EtcdServices, forward: &ForwardLayer) -> Self {
         let keys = KvServer::new(services.clone()).max_decoding_message_size(MAX_REQUEST_BYTES);
         let leases = LeaseServer::new(services.clone());
@@ -53,17 +53,17 @@ impl StoreChanges {
         }
     }
 
-    /// For the caller who sends a request.
+    /// Captures the credentials of the client that sent `request`.
     pub(crate) fn of<T>(&self, request: &Request<T>) -> CallerChanges {
         let caller = request.extensions().get::<Caller>();
         CallerChanges {
             all: self.clone(),
             caller: caller.map(|caller| Caller {
-                // Its connection must not count for as long as this lives.
+                // A real handle would keep the client's connection counted for as long as this value lives.
                 line: ConnectionHandle::default(),
                 ..caller.clone()
             }),
-            // The port has moved the token of an etcd client there.
+            // The etcd port has already moved the `token` header to `authorization`.
             token: request.metadata().get(AUTHORIZATION).cloned(),
             bounds: request.extensions().get::<KeyBounds>().cloned(),
         }
@@ -71,7 +71,7 @@ impl StoreChanges {
 }
 
 /// Repeats a request until a leader responds.
-macro_rules! answered {
+macro_rules! retried {
     ($self:ident, $client:ident, $method:ident, $message:expr) => {{
         let attempt = |until| {
             let (mut client, request) = ($self.all.$client.clone(), $self.request($message, until));
@@ -97,29 +97,20 @@ impl CallerChanges {
         request
     }
 
-    /// Carries out a transaction.
-    ///
-    /// # Errors
-    /// It is refused, or nobody leads for too long.
+    /// Executes a transaction. Fails if the leader rejects it, or if there is no leader for too long.
     pub(crate) async fn txn(&self, txn: &TxnRequest) -> Result<TxnResponse, Status> {
-        Ok(answered!(self, keys, txn, txn.clone()))
+        Ok(retried!(self, keys, txn, txn.clone()))
     }
 
-    /// Grants a lease of so many seconds, and returns its id.
-    ///
-    /// # Errors
-    /// As for [`txn`](Self::txn).
+    /// Grants a lease with a TTL in seconds, and returns its ID.
     pub(crate) async fn grant(&self, ttl: i64) -> Result<i64, Status> {
         let grant = LeaseGrantRequest { ttl, id: 0 };
-        Ok(answered!(self, leases, lease_grant, grant).id)
+        Ok(retried!(self, leases, lease_grant, grant).id)
     }
 
-    /// Ends a lease, and deletes its keys.
-    ///
-    /// # Errors
-    /// As for [`txn`](Self::txn).
+    /// Revokes a lease, which deletes its keys.
     pub(crate) async fn revoke(&self, id: i64) -> Result<(), Status> {
-        answered!(self, leases, lease_revoke, LeaseRevokeRequest { id });
+        retried!(self, leases, lease_revoke, LeaseRevokeRequest { id });
         Ok(())
     }
 }

@@ -9,13 +9,13 @@ use tonic::body::Body;
 /// The header that etcd's client libraries use.
 const TOKEN: &str = "token";
 
-/// Moves the token of a request.
+/// Applies [`move_token`] to a request.
 pub(crate) fn with_bearer_token(mut request: Request<Body>) -> Request<Body> {
     move_token(request.headers_mut());
     request
 }
 
-/// The same for its headers. As in etcd, `token` counts before `authorization`.
+/// Rewrites the token as `authorization: Bearer TOKEN`. As in etcd, `token` takes precedence over `authorization`.
 pub(crate) fn move_token(headers: &mut HeaderMap) {
     let own = headers.remove(TOKEN).filter(|token| !token.is_empty());
     let bare = |value: &&HeaderValue| !value.is_empty() && !value.as_bytes().contains(&b' ');

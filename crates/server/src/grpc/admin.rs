@@ -15,7 +15,7 @@ use crate::monitor::{replica_list, running_out, scrape};
 /// How long a replica tries to catch up with a leader before it sends a snapshot that is marked as stale.
 const SNAPSHOT_CATCH_UP: std::time::Duration = std::time::Duration::from_secs(5);
 
-/// What a caller may do over HTTP.
+/// The HTTP routes that the client's role may use.
 fn allowed(caller: &admin::WhoAmIResponse) -> Vec<String> {
     let Ok(role) = caller.role.parse::<Role>() else {
         return Vec::new();
@@ -107,8 +107,8 @@ service! {
         &self,
         request: Request<admin::TransferLeaderRequest>,
     ) -> GrpcResult<admin::TransferLeaderResponse> {
-        let handed = changes::transfer(&self.monitor.membership, request.into_inner()).await;
-        handed.map(Response::new)
+        let result = changes::transfer(&self.monitor.membership, request.into_inner()).await;
+        result.map(Response::new)
     }
 
     async fn reload_config(
@@ -117,9 +117,9 @@ service! {
     ) -> GrpcResult<admin::ReloadConfigResponse> {
         let host = self.host.clone();
         let reading = tokio::task::spawn_blocking(move || host.reload());
-        let answer = reading.await;
-        let ended = |error| Status::internal(format!("failed to reload the settings: {error}"));
-        answer.map(Response::new).map_err(ended)
+        let result = reading.await;
+        let failed = |error| Status::internal(format!("failed to reload the settings: {error}"));
+        result.map(Response::new).map_err(failed)
     }
 
     async fn adopt_backup_target(
@@ -137,9 +137,9 @@ service! {
         request: Request<admin::SaveSnapshotRequest>,
     ) -> GrpcResult<Self::SaveSnapshotStream> {
         let who = self.gate.client_name(&request);
-        // It shows the state before its entry in the trail. Nothing of it is sent before that is recorded.
+        // The snapshot is taken before its audit record is written, but is sent only afterwards.
         let replica = self.host.member()?;
-        // Without a leader an old state is still worth saving.
+        // Without a leader, a stale snapshot is still worth saving.
         let caught_up = tokio::time::timeout(SNAPSHOT_CATCH_UP, replica.catch_up()).await;
         let saved = replica
             .backup()
@@ -177,8 +177,8 @@ service! {
     ) -> GrpcResult<admin::CreateTokenResponse> {
         let who = self.gate.client_name(&request);
         let replica = self.host.member()?;
-        let answer = replica.admin().create_token(&who, request.into_inner()).await;
-        grpc_response(answer)
+        let result = replica.admin().create_token(&who, request.into_inner()).await;
+        grpc_response(result)
     }
 
     async fn list_events(
@@ -236,8 +236,8 @@ service! {
         &self,
         request: Request<admin::WhoAmIRequest>,
     ) -> GrpcResult<admin::WhoAmIResponse> {
-        let told = self.gate.who_am_i(&request);
-        let allowed = allowed(&told);
-        Ok(Response::new(admin::WhoAmIResponse { allowed, ..told }))
+        let identity = self.gate.who_am_i(&request);
+        let allowed = allowed(&identity);
+        Ok(Response::new(admin::WhoAmIResponse { allowed, ..identity }))
     }
 }

@@ -7,11 +7,11 @@ use tonic::{Request, Response};
 
 use super::{GrpcResult, Services, consistency_of};
 
-/// Errors are Quorate's own, so that clients follow the leader.
+/// Uses Quorate's status codes instead of etcd's, so that clients can follow the leader.
 fn respond<T>(result: EtcdResult<T>) -> GrpcResult<T> {
     result.map(Response::new).map_err(|error| match error {
         EtcdError::Failed(error) => error.to_grpc(),
-        refused => refused.to_grpc(),
+        other => other.to_grpc(),
     })
 }
 
@@ -36,11 +36,11 @@ impl Keys for Services {
         request: Request<keys::GetActivityRequest>,
     ) -> GrpcResult<keys::GetActivityResponse> {
         let scope = KeyScope::new(&request.get_ref().prefix, &self.gate.key_bounds(&request)?)?;
-        let asked = ActivityRequest {
+        let query = ActivityRequest {
             prefixes: scope.prefixes().iter().cloned().map(Into::into).collect(),
             ..ActivityRequest::default()
         };
-        let (responses, missing_replicas) = self.host.member()?.gather_activity(asked).await;
+        let (responses, missing_replicas) = self.host.member()?.gather_activity(query).await;
         let parts = responses.into_iter().filter_map(|it| it.activity);
         Ok(Response::new(keys::GetActivityResponse {
             missing_replicas,

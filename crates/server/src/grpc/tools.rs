@@ -10,11 +10,11 @@ use crate::monitor::Condition;
 use crate::monitor::status::health;
 use crate::replica::host::Host;
 
-/// Those of DataCoord's settings that Quorate has. Its own ones tell of files and hosts.
+/// Only DataCoord settings are shown. Quorate's own settings would reveal file paths and host names.
 const SHOWN: &str = "datacoord.";
 
-/// Settings whose names hold this text, whatever the case. As in Milvus, names are in lower case; values are written as
-/// in a settings file, with their unit.
+/// Lists the settings whose names contain `pattern`, ignoring case. As in Milvus, names are in lower case. Values are
+/// formatted as in a settings file, with their unit.
 pub(super) fn configurations(settings: Vec<Setting>, pattern: &str) -> ShowConfigurationsResponse {
     let pattern = pattern.to_lowercase();
     let named = settings.into_iter().map(|setting| KeyValuePair {
@@ -28,17 +28,17 @@ pub(super) fn configurations(settings: Vec<Setting>, pattern: &str) -> ShowConfi
     }
 }
 
-/// Where data nodes of early releases of Milvus sent time ticks, by its default name. Nothing is sent there.
+/// The default name of the channel on which early Milvus releases sent time ticks. Quorate does not use it.
 pub(super) fn time_tick_channel() -> StringResponse {
     named("by-dev-datacoord-timetick-channel")
 }
 
-/// Where early releases told of segments, by its default name. Nothing is sent there.
+/// The default name of the channel on which early Milvus releases announced segments. Quorate does not use it.
 pub(super) fn segment_info_channel() -> StringResponse {
     named("by-dev-segment-info-channel")
 }
 
-/// Milvus has none, either, and says it so.
+/// Milvus has no statistics channel either, and returns this error.
 pub(super) fn statistics_channel() -> StringResponse {
     let reason = "channel not found[channel=no statistics channel]";
     StringResponse {
@@ -54,13 +54,13 @@ fn named(channel: &str) -> StringResponse {
     }
 }
 
-/// GetComponentStates, as Milvus's components ask each other.
+/// The response to GetComponentStates, with which Milvus components check each other's health.
 pub(super) fn component_states(host: &Host) -> ComponentStates {
     let (health, replica) = (health(host), host.replica());
     let node_id = replica.map_or(0, |own| own.identity().node_id.0);
     let leads = replica.is_some_and(|own| own.node().is_leading());
     let state_code = match health.condition {
-        // A follower forwards, so a client that knows one address may use any.
+        // A follower is healthy too, because it forwards requests to the leader.
         Condition::Ready => StateCode::Healthy,
         Condition::WaitingForInit | Condition::Starting | Condition::CatchingUp => {
             StateCode::Initializing

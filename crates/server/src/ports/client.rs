@@ -54,7 +54,7 @@ pub(super) fn service(context: &PortContext, closed: &CancellationToken) -> Clie
         ($server:ident) => {
             $server::new(services.clone())
                 .accept_compressed(CompressionEncoding::Gzip)
-                // Milvus sends it with grpc.client.compressionEnabled.
+                // Milvus uses zstd if grpc.client.compressionEnabled is set.
                 .accept_compressed(CompressionEncoding::Zstd)
                 .max_decoding_message_size(MAX_REQUEST_BYTES)
                 .max_encoding_message_size(MAX_ENCODE_BYTES)
@@ -156,7 +156,7 @@ pub(super) async fn serve(
     let callers = futures::stream::select(callers, components);
     let callers = callers.filter_map(|caller| std::future::ready(caller.ok()));
     let callers = callers.map(|mut caller| {
-        // A Milvus waits for its DataCoord for as long as the connection lasts. Our own clients turn to another replica.
+        // Milvus waits for a hung DataCoord until the connection closes. Quorate's clients fail over without help.
         if let Some(watchdog) = &context.watchdog
             && host.settings().serves_milvus()
         {
@@ -166,13 +166,13 @@ pub(super) async fn serve(
     });
     let settings = client_port_settings();
     let serving = serve_port(callers, service, settings, None, closed);
-    let telling = run_restarting("readiness", || health::log_readiness(host));
+    let logging = run_restarting("readiness", || health::log_readiness(host));
     let watching = run_restarting("stalled-callers", || budget.end_stalled_calls());
     let replica = || host.wait_replica();
     let reading = run_restarting("follower-reads", || replica().then(|it| it.serve_reads()));
     tokio::select! {
         () = serving => "the client port stopped serving".to_owned(),
-        never = telling => match never {},
+        never = logging => match never {},
         never = watching => match never {},
         never = reading => match never {},
     }

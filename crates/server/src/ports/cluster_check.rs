@@ -32,7 +32,7 @@ fn rejection(replica: &Replica, request: &Request<Body>) -> Option<String> {
              endpoints and the members' client addresses"
         ));
     }
-    // At this level no member forwards to a client port, so the sender is an older replica of another cluster.
+    // At this feature level, members forward only to peer ports, so the sender is an older replica of another cluster.
     (is_forwarded(request) && replica.node().state().feature_level() >= PEER_FORWARDING)
         .then(|| format!("cluster {own} accepts forwarded requests only on its peer ports"))
 }
@@ -56,7 +56,7 @@ impl Middleware for ClusterCheckLayer {
             return respond(with_cluster(status.into_http(), replica));
         }
         let sent = request.headers();
-        // A client that follows redirects needs the ID to name it in its next requests.
+        // A client that follows redirects needs the cluster ID to send with its next requests.
         let lacks_id = sent.contains_key(headers::REDIRECT) && !sent.contains_key(headers::CLUSTER);
         if !lacks_id {
             return pass(inner, request);

@@ -1,4 +1,4 @@
-//! Attaches its [`Consistency`] to a read that a follower serves, and marks a stale response with its age.
+//! Attaches a [`Consistency`] to each read that a follower serves, and marks a stale response with its age.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use tonic::body::Body;
 use crate::metrics;
 use crate::replica::host::Host;
 
-/// It goes inside the forwarding layer, which decides whether this replica serves a request.
+/// This layer must be inside the forwarding layer, which decides whether this replica serves a request.
 #[derive(Clone)]
 pub(super) struct ConsistencyLayer(pub(super) Arc<Host>);
 
@@ -30,7 +30,7 @@ impl Middleware for ConsistencyLayer {
         let Some(replica) = extensions.get::<FromMemory>().and(self.0.replica()) else {
             return pass(inner, request);
         };
-        // Taken before the state is read, so that the response is never older than its mark.
+        // Measured before the state is read, so that the response is never staler than it claims.
         let stale = Staleness {
             index: replica.node().applied_index(),
             age: replica.unserved_for(),

@@ -23,7 +23,7 @@ use crate::replica::host::Host;
 pub(super) type ClientService =
     BoxCloneService<http::Request<Body>, http::Response<Body>, Infallible>;
 
-/// The errors that etcd's clients get.
+/// Converts Quorate's errors to the ones that etcd clients expect.
 pub(super) const ERROR_MAPPER: ErrorMapper = ErrorMapper {
     no_leader,
     to_etcd_status: client_status,
@@ -41,7 +41,7 @@ pub(super) struct PortContext {
     pub(super) slots: ConnectionSlots,
     pub(super) budget: CallBudget,
     pub(super) forward: ForwardLayer,
-    /// `None` if the etcd port is disabled.
+    /// `None` if the etcd port is disabled, or the watchdog failed to start.
     pub(super) watchdog: Option<Arc<Watchdog>>,
 }
 
@@ -91,7 +91,7 @@ impl PortContext {
     }
 }
 
-/// Moves a socket into the current runtime. It was bound in Raft's, which would be woken for each connection.
+/// Moves a listener to the current runtime. It was bound in Raft's runtime, which every new connection would wake.
 pub(super) fn move_to_current_runtime(listener: TcpListener) -> std::io::Result<TcpListener> {
     listener.into_std().and_then(TcpListener::from_std)
 }

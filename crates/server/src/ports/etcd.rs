@@ -39,19 +39,19 @@ use crate::metrics::requests::MetricsLayer;
 use admission::EtcdAdmission;
 use shared::SharedPort;
 
-/// Maximum of streams on one connection, for watches and for keeping leases alive. Libraries have a single connection
-/// for all of a program.
+/// Maximum number of open-ended requests, such as watches and lease keep-alives, on one connection. Client libraries
+/// use a single connection for a whole process.
 pub(crate) const STREAMS_MAX: u32 = 4096;
-/// Maximum of calls on one connection. Further calls wait until others end, so it must be above the number of streams.
-const CALLS_MAX: u32 = 2 * STREAMS_MAX;
-/// Largest answer of a watch: as much as etcd sends. It has all changes of a revision, and a client that can't get them
-/// can't go on.
+/// Maximum number of concurrent requests on one connection. Further requests wait, so it must exceed [`STREAMS_MAX`].
+const REQUESTS_MAX: u32 = 2 * STREAMS_MAX;
+/// Maximum size of a watch response, as in etcd. A response holds all events of a revision, and a client that cannot
+/// receive it cannot continue.
 const WATCH_BYTES_MAX: usize = (1 << 31) - 1;
 
-/// Longest request for a token in bytes. Whoever reaches the port may send one.
+/// Maximum size of an Auth request. It is small because unauthenticated clients can send one.
 const AUTH_BYTES_MAX: usize = 16 << 10;
 
-/// Adds all of etcd's services to those of a port.
+/// Adds all etcd services to a port's routes.
 pub(super) fn with_services(routes: Routes, context: &PortContext) -> Routes {
     let services = &context.etcd;
     let locks = LockServices::new(services, &context.forward);
@@ -78,7 +78,7 @@ pub(super) fn with_services(routes: Routes, context: &PortContext) -> Routes {
         .add_service(sized!(ElectionServer, locks))
 }
 
-/// Serves etcd's clients until `closed`. Returns why it ended.
+/// Serves the etcd port until `closed` is canceled. Returns why it stopped.
 pub(super) async fn serve(
     context: PortContext,
     listeners: Vec<TcpListener>,
@@ -124,8 +124,8 @@ pub(super) async fn serve(
         std::future::ready(caller.and_then(|caller| admitting.admit(caller)))
     });
     let mut settings = client_port_settings();
-    settings.calls_max = CALLS_MAX;
-    settings.given_up_max = CALLS_MAX;
+    settings.calls_max = REQUESTS_MAX;
+    settings.given_up_max = REQUESTS_MAX;
     let service = ServiceBuilder::new()
         .layer(MapResponseLayer::new(in_gateway_form))
         .layer(MetricsLayer(monitor.requests.clone()))
@@ -156,13 +156,13 @@ pub(super) async fn serve(
     };
     let fast_path = context.fast_path.clone();
     let factory = Some(fast_path.factory());
-    // A task of its own: each answer would wake the whole port otherwise.
-    let answering = async move { run_restarting("etcd-calls", || fast_path.run()).await };
-    let _answering = AbortOnDropHandle::new(tokio::spawn(answering));
+    // The fast path has its own task, because otherwise every response would wake the whole port.
+    let running = async move { run_restarting("etcd-calls", || fast_path.run()).await };
+    let _running = AbortOnDropHandle::new(tokio::spawn(running));
     let serving = serve_port(callers, service, settings, factory, closed.clone());
-    let keeping = run_restarting("etcd-door", || admission.follow_readiness(host, &closed));
+    let following = run_restarting("etcd-door", || admission.follow_readiness(host, &closed));
     tokio::select! {
         () = serving => "the etcd port stopped serving".to_owned(),
-        never = keeping => match never {},
+        never = following => match never {},
     }
 }

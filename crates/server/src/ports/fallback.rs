@@ -12,7 +12,7 @@ use quorate_rpc::refusal::{is_grpc, over_http};
 use crate::console::{self, Sender, cors};
 use crate::replica::host::Host;
 
-/// Lets only gRPC calls through to gRPC, which answers 200 to whatever it does not know.
+/// Responds with 404 unless the request is gRPC. The gRPC router would return HTTP 200 for any unknown path.
 pub(crate) async fn grpc_only(request: Request, next: Next) -> Response {
     if is_grpc(request.headers()) {
         return next.run(request).await;
@@ -21,7 +21,7 @@ pub(crate) async fn grpc_only(request: Request, next: Next) -> Response {
     over_http(StatusCode::NOT_FOUND, &problem).map(Body::new)
 }
 
-/// The same where browsers get the console.
+/// Serves the web console's files, and passes other requests to [`grpc_only`].
 pub(crate) async fn grpc_or_console(
     State(host): State<Arc<Host>>,
     request: Request,

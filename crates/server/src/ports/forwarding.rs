@@ -13,7 +13,7 @@ use crate::replica::host::Host;
 
 pub(super) struct LeaderLinks {
     host: Arc<Host>,
-    /// The last leader below feature level 7, and the link to its client port.
+    /// The latest leader that did not support [`feature::PEER_FORWARDING`], and the link to its client port.
     earlier_leader: Mutex<Option<(Leader, Arc<ForwardLink>)>>,
 }
 
@@ -35,7 +35,7 @@ impl ForwardLinks for LeaderLinks {
         if hello.is_none_or(|hello| hello.feature_level >= feature::PEER_FORWARDING) {
             return Ok(link.forward().clone());
         }
-        // A rolling upgrade. The peer connection has at least shown that this leader still runs.
+        // During a rolling upgrade, forward to the old leader's client port. The peer connection shows that it is up.
         let mut last = self.earlier_leader.lock();
         if let Some((_, link)) = last.as_ref().filter(|(to, _)| to == leader) {
             return Ok(link.clone());

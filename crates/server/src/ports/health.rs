@@ -1,4 +1,4 @@
-//! Serves this replica's health. Every kind of probe gets the same [`HealthReport`] in its own format.
+//! Serves this replica's health. Every kind of probe gets the same health report in its own format.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -24,12 +24,11 @@ use crate::monitor::scrape;
 use crate::monitor::status::health;
 use crate::replica::host::Host;
 
-/// Time between two checks.
+/// Time between two checks of this replica's condition.
 const INTERVAL: Duration = Duration::from_millis(100);
 
 impl Probed for Monitor {
-    /// Ready is a replica through which callers are served. One without room on its disk is ready all the same: it
-    /// serves reads.
+    /// A replica is ready if it can serve clients. One with a full disk is still ready, because it serves reads.
     fn probe(&self) -> ProbeReport {
         health(&self.host).probe()
     }
@@ -47,7 +46,7 @@ impl Probed for Monitor {
     }
 }
 
-/// Serves the health port until `closed`. Returns why it has stopped.
+/// Serves the health port until `closed` is canceled. Returns why it stopped.
 pub(super) async fn serve(
     monitor: Arc<Monitor>,
     listener: TcpListener,

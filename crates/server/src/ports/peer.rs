@@ -42,31 +42,30 @@ use crate::replica::leader_requests;
 
 pub(super) use port::serve;
 
-/// The Peer service.
 struct PeerService {
     host: Arc<Host>,
     monitor: Arc<Monitor>,
     trail: AuditTrail,
-    refusals: Arc<Refusals>,
+    rejections: Arc<RejectionLog>,
     /// Cancelled when the port is to close.
     closed: CancellationToken,
 }
 
-/// Logs which peers are refused and why, each refusal once in a while.
+/// Logs why peers are rejected, with a rate limit for each distinct message.
 #[derive(Default)]
-struct Refusals(RepeatedLog);
+struct RejectionLog(RepeatedLog);
 
-impl Refusals {
-    /// `node` is the id that the caller claims; 0 if it gave none.
-    fn note(&self, refusal: &Status, node: u64) {
-        if self.0.is_due(refusal.message()) {
-            tracing::warn!(node, "rejected a peer: {}", refusal.message());
+impl RejectionLog {
+    /// `node` is the ID that the peer claims, or 0 if it sent none.
+    fn note(&self, error: &Status, node: u64) {
+        if self.0.is_due(error.message()) {
+            tracing::warn!(node, "rejected a peer: {}", error.message());
         }
     }
 
     fn check(&self, route: Option<&Route>, replica: &Replica) -> Result<(), Status> {
         let node = route.map_or(0, |route| route.from);
-        check_route(route, replica).inspect_err(|refusal| self.note(refusal, node))
+        check_route(route, replica).inspect_err(|error| self.note(error, node))
     }
 }
 
@@ -76,15 +75,15 @@ impl PeerService {
             host: context.host,
             monitor: context.monitor,
             trail: context.trail,
-            refusals: Arc::default(),
+            rejections: Arc::default(),
             closed,
         }
     }
 
-    /// Checks every request first: with TLS, the sender must present a replica's certificate.
+    /// Runs before every request. With TLS, the sender must present a replica's certificate.
     fn authenticate(&self, caller: Option<&Caller>) -> Result<(), Status> {
         let names = &self.host.config().peer_common_names;
-        let refusal = match caller {
+        let error = match caller {
             _ if self.host.security().peer_port.is_none() => None,
             Some(caller) if names.is_empty() => caller.refusal(),
             Some(caller) if names.iter().any(|name| name == "*" || *name == caller.name) => None,
@@ -94,9 +93,9 @@ impl PeerService {
             )),
             None => Some("the peer is not authenticated".to_owned()),
         };
-        let refusal = refusal.map(Status::permission_denied);
-        refusal
-            .inspect(|status| self.refusals.note(status, 0))
+        let error = error.map(Status::permission_denied);
+        error
+            .inspect(|status| self.rejections.note(status, 0))
             .map_or(Ok(()), Err)
     }
 
@@ -110,14 +109,14 @@ impl PeerService {
             .map_err(|error| Status::internal(error.to_string()))
     }
 
-    /// This replica, if the request is meant for it.
+    /// Returns the replica if the request's route names this cluster and node.
     fn addressee(&self, route: Option<&Route>) -> Result<&Arc<Replica>, Status> {
         let replica = self.host.replica().ok_or_else(|| {
             Status::unavailable(
                 "this replica is not in a cluster yet; create one with `quorate init`",
             )
         })?;
-        self.refusals.check(route, replica)?;
+        self.rejections.check(route, replica)?;
         Ok(replica)
     }
 }
@@ -143,17 +142,17 @@ fn check_route(route: Option<&Route>, replica: &Replica) -> Result<(), Status> {
     Ok(())
 }
 
-fn refused(refusal: RaftCallError) -> Status {
-    let text = refusal.to_string();
-    match refusal {
+fn raft_status(error: RaftCallError) -> Status {
+    let text = error.to_string();
+    match error {
         RaftCallError::Malformed(_) => Status::invalid_argument(text),
         RaftCallError::Unavailable(_) => Status::unavailable(text),
         RaftCallError::Snapshot(_) => Status::data_loss(text),
     }
 }
 
-fn answer(body: Result<Bytes, RaftCallError>) -> Result<Response<PeerResponse>, Status> {
-    let body = body.map_err(refused)?;
+fn respond(body: Result<Bytes, RaftCallError>) -> Result<Response<PeerResponse>, Status> {
+    let body = body.map_err(raft_status)?;
     Ok(Response::new(PeerResponse { body }))
 }
 
@@ -171,7 +170,7 @@ impl Peer for PeerService {
             }
         };
         let consensus = replica.consensus();
-        answer(consensus.answer(kind, &request.body).await)
+        respond(consensus.answer(kind, &request.body).await)
     }
 
     type AppendStream = BoxStream<'static, Result<PeerResponse, Status>>;
@@ -186,16 +185,16 @@ impl Peer for PeerService {
             .cloned()
             .ok_or_else(|| Status::unavailable("this replica is not in a cluster yet"))?;
         let consensus = replica.consensus().clone();
-        let refusals = self.refusals.clone();
-        // The first bad message ends the pipeline, and the sender is told why.
+        let rejections = self.rejections.clone();
+        // The first invalid message closes the pipeline, and its error is returned to the sender.
         let (end, ended) = oneshot::channel();
         let requests = until_closed(request.into_inner(), self.closed.clone());
         let requests = requests.scan(Some(end), move |end, message| {
             let decoded = message.and_then(|message| {
-                refusals.check(message.route.as_ref(), &replica)?;
-                let request = AppendRequest::decode(&message.body).map_err(refused)?;
+                rejections.check(message.route.as_ref(), &replica)?;
+                let request = AppendRequest::decode(&message.body).map_err(raft_status)?;
                 replica.note_leader(request.committed());
-                // Heartbeats need no room.
+                // Heartbeats need no disk space.
                 if request.has_entries() && !replica.health().accepts_entries() {
                     return Err(Status::unavailable(
                         "the disk is full; cannot accept log entries until space is freed",
@@ -208,21 +207,21 @@ impl Peer for PeerService {
                 (true, Ok(request)) => Some(request),
                 (true, Err(error)) => {
                     tracing::debug!(%error, "append pipeline closed");
-                    // The sender may have gone.
+                    // The sender may have disconnected.
                     let _ = end.take().map(|end| end.send(error));
                     None
                 }
             };
             futures::future::ready(item)
         });
-        let answers = consensus.append(requests);
-        let answers = answers.map(|body| {
-            let body = body.map_err(refused)?;
+        let responses = consensus.append(requests);
+        let responses = responses.map(|body| {
+            let body = body.map_err(raft_status)?;
             Ok(PeerResponse { body })
         });
         let reason = futures::stream::once(ended)
             .filter_map(|reason| futures::future::ready(reason.ok().map(Err)));
-        Ok(Response::new(answers.chain(reason).boxed()))
+        Ok(Response::new(responses.chain(reason).boxed()))
     }
 
     async fn install_snapshot(
@@ -243,16 +242,16 @@ impl Peer for PeerService {
         }
         let consensus = replica.consensus();
         let taken = consensus.take_snapshot(&header.vote, &header.meta);
-        let mut snapshot = taken.map_err(refused)?;
+        let mut snapshot = taken.map_err(raft_status)?;
         while let Some(part) = next_part(&mut parts).await? {
             let Part::Chunk(chunk) = part else {
                 return Err(Status::invalid_argument(
                     "a snapshot must have only one header",
                 ));
             };
-            snapshot.push(&chunk).map_err(refused)?;
+            snapshot.push(&chunk).map_err(raft_status)?;
         }
-        answer(snapshot.install().await)
+        respond(snapshot.install().await)
     }
 
     async fn snapshot_progress(
@@ -281,7 +280,7 @@ impl Peer for PeerService {
             false => None,
         };
         Ok(Response::new(HelloResponse {
-            // An id whose cluster was never formed counts as none.
+            // The ID of a cluster that was never formed is reported as empty.
             cluster_id: identity
                 .as_ref()
                 .filter(|_| formed)
@@ -312,10 +311,10 @@ impl Peer for PeerService {
     ) -> Result<Response<StandingResponse>, Status> {
         let request = request.into_inner();
         let replica = self.addressee(request.route.as_ref())?;
-        let asking = request.route.as_ref().map_or(0, |route| route.from);
+        let sender = request.route.as_ref().map_or(0, |route| route.from);
         let position = (request.last_log_term, request.last_log_index);
         let consensus = replica.consensus();
-        let (removed, membership_index) = consensus.removed_since(MemberId(asking), position);
+        let (removed, membership_index) = consensus.removed_since(MemberId(sender), position);
         Ok(Response::new(StandingResponse {
             removed,
             membership_index,
@@ -339,8 +338,8 @@ impl Peer for PeerService {
         request: Request<ReadIndexRequest>,
     ) -> Result<Response<ReadIndexResponse>, Status> {
         let replica = self.addressee(request.into_inner().route.as_ref())?;
-        let answer = leader_requests::read_index(replica).await?;
-        Ok(Response::new(answer))
+        let response = leader_requests::read_index(replica).await?;
+        Ok(Response::new(response))
     }
 
     async fn renew_lease(
@@ -398,13 +397,13 @@ impl Peer for PeerService {
         let route = request.into_inner().route;
         let replica = self.addressee(route.as_ref())?;
         let consensus = replica.consensus();
-        let asking = MemberId(route.map_or(0, |route| route.from));
-        let (acknowledged_term, acknowledged_index) = consensus.acknowledged_by(asking);
+        let sender = MemberId(route.map_or(0, |route| route.from));
+        let (acknowledged_term, acknowledged_index) = consensus.acknowledged_by(sender);
         let state = consensus.store();
         let row_hashes = state.machine().checks().hashes();
-        let told = replica.health().to_response(&state.marks(), &row_hashes);
+        let base = replica.health().to_response(&state.marks(), &row_hashes);
         let health = health(&self.host);
-        // The leader also reports the cluster's alarms, which the others do not know.
+        // Only the leader reports cluster-wide alarms, because only the leader knows them.
         let own = health.alarms.into_iter();
         let own = own.filter(|(alarm, _)| replica.node().is_leading() || !alarm.is_of_cluster());
         let alarms = own.map(|(alarm, text)| Alarm {
@@ -433,13 +432,13 @@ impl Peer for PeerService {
             acknowledged_term,
             acknowledged_index,
             stalled: consensus.leading_term().is_some() && replica.is_stalled(),
-            ..told
+            ..base
         }))
     }
 }
 
-/// Passes on a peer's messages, and ends with an error when the port is to close: a leader with nothing to send keeps
-/// its pipeline open, and with it the port.
+/// Passes a peer's messages through, and ends with an error when `closed` is canceled. Otherwise an idle leader would
+/// keep its pipeline open, and the port could not close.
 fn until_closed<T>(
     messages: impl Stream<Item = Result<T, Status>>,
     closed: CancellationToken,

@@ -11,7 +11,6 @@ use tonic::body::Body;
 
 use crate::replica::host::Host;
 
-/// The layer.
 #[derive(Clone)]
 pub(crate) struct StampLayer(pub(crate) Arc<Host>);
 
@@ -21,17 +20,17 @@ impl Middleware for StampLayer {
     fn call<S: HttpService>(&self, inner: &mut S, request: http::Request<Body>) -> Handling<S> {
         let host = self.0.clone();
         let is_forwarded = request.headers().contains_key(headers::FORWARDED);
-        let answering = inner.call(request);
+        let responding = inner.call(request);
         defer(async move {
-            let mut response = answering.await?;
-            // A replica that has just been replaced may still have its epoch.
+            let mut response = responding.await?;
+            // Reads served as a follower are not stamped: a leader that was just replaced may still have its epoch.
             if response.extensions().get::<CaughtUp>().is_none()
                 && let Some(replica) = host.replica()
             {
                 let epoch = replica.node().serving_term();
                 let machine = replica.consensus().store().machine();
                 let map = response.headers_mut();
-                // The follower needs it to read its own writes, even if the epoch has ended since.
+                // A forwarding follower needs the index for read-your-writes, even if the epoch has ended since.
                 if epoch.is_some() || is_forwarded {
                     map.insert(headers::APPLIED, HeaderValue::from(machine.applied_index()));
                 }

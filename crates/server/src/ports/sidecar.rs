@@ -10,7 +10,7 @@ use crate::monitor::Condition;
 use crate::monitor::status::health_without_alarms;
 use crate::replica::host::Host;
 
-/// One port of this replica.
+/// The client port or the etcd port, as a sidecar sees it.
 pub(crate) struct SidecarPort {
     pub(crate) host: Arc<Host>,
     pub(crate) is_etcd_port: bool,

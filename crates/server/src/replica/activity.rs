@@ -1,4 +1,4 @@
-//! Collects what the etcd clients of all replicas do.
+//! Collects the etcd client activity of all replicas.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,22 +13,22 @@ use crate::replica::Replica;
 const PEER_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Replica {
-    /// The responses of all replicas, and the replicas that sent none.
+    /// Returns the activity of each replica, and the IDs of the replicas that did not respond.
     pub(crate) async fn gather_activity(
         &self,
         request: ActivityRequest,
     ) -> (Vec<ActivityResponse>, Vec<u64>) {
         let consensus = self.consensus();
-        let ask = async |id| {
+        let fetch = async |id| {
             self.links()
                 .connected(id)?
                 .activity(request.clone(), PEER_TIMEOUT)
                 .await
         };
         let members = consensus.other_members().into_iter();
-        let asked = members.map(async |(id, _)| (id.0, ask(id).await));
+        let fetching = members.map(async |(id, _)| (id.0, fetch(id).await));
         let (mut responses, mut missing) = (Vec::new(), Vec::new());
-        for (id, response) in join_all(asked).await {
+        for (id, response) in join_all(fetching).await {
             match response {
                 Ok(response) => responses.push(response),
                 Err(_) => missing.push(id),

@@ -7,19 +7,18 @@ use quorate_raft_store::SyncTimes;
 
 use crate::config::DiskConfig;
 
-/// How many syncs in a row must be slow: a single one only means that the disk is busy.
+/// How many consecutive syncs must be slow. A single slow sync only means that the disk is busy.
 const SLOW_IN_A_ROW: usize = 3;
-/// A single sync that takes this many tenths of the limit means that the disk stalls.
+/// A single sync that takes this many tenths of the limit marks the disk as slow at once.
 const STALL_TENTHS: u32 = 25;
 
 /// The state of a replica's disk.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct DiskState {
-    /// Its syncs take too long.
+    /// Syncs take too long.
     pub slow: bool,
-    /// It is nearly full.
+    /// The disk is nearly full.
     pub low: bool,
-    /// Room left, in bytes.
     pub free_bytes: u64,
 }
 
@@ -30,19 +29,19 @@ impl DiskState {
     }
 }
 
-/// What follows from the free room on a disk.
+/// The state that is derived from a disk's free space.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct DiskSpace {
-    /// Nearly full.
+    /// The disk is nearly full.
     pub low: bool,
-    /// The reserve is held.
+    /// The reserve file should exist. Deleting it frees space in an emergency.
     pub reserve: bool,
-    /// The reserve is used up, too: nothing may be written that need not be.
+    /// The reserve is used up as well, so only essential writes are allowed.
     pub out: bool,
 }
 
 impl DiskSpace {
-    /// The next state with `free` bytes left, the reserve not included.
+    /// The next state, given `free` bytes of disk space. `free` does not include the reserve.
     #[must_use]
     pub fn next(self, free: u64, config: &DiskConfig) -> Self {
         let low = free < config.read_only_below || (self.low && free < config.alarm_clears_at);
@@ -52,7 +51,7 @@ impl DiskSpace {
             reserve: if self.reserve {
                 !short
             } else {
-                // Making it again must not raise the alarm again.
+                // Recreating the reserve must not raise the alarm again.
                 free >= config.alarm_clears_at + config.reserve
             },
             out: short && !self.reserve,
@@ -60,7 +59,7 @@ impl DiskSpace {
     }
 }
 
-/// Whether a disk is slow, given whether it was. `limit` is how long one sync may take.
+/// Whether a disk is slow. `was` is the previous result, and `limit` is how long one sync may take.
 pub fn is_slow(was: bool, syncs: &SyncTimes, limit: Duration) -> bool {
     let is_long = |took: &Duration| *took >= limit;
     let under_way = syncs.under_way.filter(is_long);
@@ -119,7 +118,7 @@ mod tests {
             ..DiskConfig::default()
         };
         let mut room = DiskSpace::default();
-        // Free room of a disk that fills up and is emptied: low, reserve held, out.
+        // A disk fills up and is emptied again. The columns are free space, low, reserve and out.
         let table = [
             (500, false, true, false),
             (128, false, true, false),
@@ -127,7 +126,7 @@ mod tests {
             (130, true, true, false),
             (16, true, true, false),
             (15, true, false, false),
-            // The reserve has become free room.
+            // Deleting the reserve has freed its space.
             (47, true, false, false),
             (16, true, false, false),
             (15, true, false, true),

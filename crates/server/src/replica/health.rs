@@ -15,38 +15,37 @@ use tokio::time::Instant;
 
 use super::disk::{DiskSpace, DiskState};
 
-/// How long an answer of another replica is used.
+/// How long another replica's health report stays valid.
 pub(crate) const REPORT_TTL: Duration = Duration::from_secs(4);
 
-/// The last answer of another replica.
+/// The latest health report of a peer.
 #[derive(Clone, Debug)]
 pub(crate) struct PeerReport {
     pub(crate) at: Instant,
-    /// The last log entry that was applied here before it was asked.
+    /// This replica's applied index when it requested the report.
     pub(crate) applied: u64,
     pub(crate) disk: DiskState,
     pub(crate) marks: Vec<StateMark>,
     pub(crate) row_hashes: Vec<StateMark>,
-    /// It knows nobody who serves as the leader, itself included.
+    /// The peer knows of no serving leader, and is not one itself.
     pub(crate) leaderless: bool,
-    /// The highest feature level it supports.
+    /// The highest feature level that the peer supports.
     pub(crate) feature_level: u32,
-    /// Term and index of the last entry that this replica has acknowledged to it.
+    /// Term and index of the last entry that this replica has acknowledged to the peer.
     pub(crate) acknowledged: (u64, u64),
-    /// It leads, and no majority writes its entries.
+    /// The peer leads, but cannot commit its entries.
     pub(crate) stalled: bool,
-    /// All that it said.
     pub(crate) response: Arc<HealthResponse>,
 }
 
-/// What this replica knows of disks and data.
+/// The state of this replica's disk, and the health reports of its peers.
 #[derive(Debug)]
 pub(crate) struct ReplicaHealth {
     pub(crate) space: Mutex<(DiskSpace, u64)>,
     pub(crate) slow: AtomicBool,
     pub(crate) accepts_entries: AtomicBool,
     pub(crate) peers: Mutex<BTreeMap<MemberId, PeerReport>>,
-    /// Replicas that did not answer when they were last asked.
+    /// Peers that did not respond to the latest health request.
     pub(crate) silent: Mutex<BTreeSet<MemberId>>,
     pub(crate) last_gap: Mutex<Option<peer::ServiceGap>>,
 }
@@ -66,41 +65,40 @@ impl Default for ReplicaHealth {
 
 impl ReplicaHealth {
     pub(crate) fn disk(&self) -> DiskState {
-        let (room, free_bytes) = *self.space.lock();
+        let (space, free_bytes) = *self.space.lock();
         DiskState {
             slow: self.slow.load(Ordering::Relaxed),
-            low: room.low,
+            low: space.low,
             free_bytes,
         }
     }
 
-    /// The last answer of a replica, if it is recent.
+    /// A peer's latest report, unless it has expired.
     pub(crate) fn report_of(&self, id: MemberId) -> Option<PeerReport> {
         let peers = self.peers.lock();
         peers
             .get(&id)
-            .filter(|heard| heard.at.elapsed() < REPORT_TTL)
+            .filter(|report| report.at.elapsed() < REPORT_TTL)
             .cloned()
     }
 
-    /// What the others said last, if that is recent, each with the last log entry that was applied here before it was
-    /// asked.
+    /// The unexpired reports of all peers, each with this replica's applied index when it requested the report.
     pub(crate) fn peer_reports(&self) -> BTreeMap<MemberId, (u64, Arc<HealthResponse>)> {
         let peers = self.peers.lock();
         let recent = peers
             .iter()
-            .filter(|(_, heard)| heard.at.elapsed() < REPORT_TTL);
+            .filter(|(_, report)| report.at.elapsed() < REPORT_TTL);
         recent
-            .map(|(id, heard)| (*id, (heard.applied, heard.response.clone())))
+            .map(|(id, report)| (*id, (report.applied, report.response.clone())))
             .collect()
     }
 
-    /// Whether a replica did not answer when it was last asked.
+    /// Whether a peer failed to respond to the latest health request.
     pub(crate) fn is_silent(&self, id: MemberId) -> bool {
         self.silent.lock().contains(&id)
     }
 
-    /// Room left on the disk; 0 before the first check.
+    /// Free disk space, or 0 before the first check.
     pub(crate) fn free_bytes(&self) -> u64 {
         self.space.lock().1
     }
@@ -110,37 +108,37 @@ impl ReplicaHealth {
         self.accepts_entries.load(Ordering::Relaxed)
     }
 
-    /// Whether there is room for a snapshot: one that fails half-way stops the member.
+    /// Whether there is enough disk space to receive a snapshot. Running out during the installation stops the replica.
     pub(crate) fn has_disk_space(&self) -> bool {
         !self.space.lock().0.low
     }
 
-    /// Whether a leader reports that it knows nobody who serves as one, itself included: it has lost its quorum.
+    /// Whether the leader `id` reports that it is not serving, which means that it has lost its quorum.
     ///
-    /// A leader that was just elected reports this, too, until it begins to serve. If this replica has `applied`
-    /// entries since it asked, a quorum follows the leader.
+    /// A newly elected leader briefly reports the same. The report is therefore ignored if this replica's `applied`
+    /// index has advanced since, which proves that the leader has a quorum.
     pub(crate) fn is_leaderless(&self, id: MemberId, applied: u64) -> bool {
-        let heard = self.report_of(id);
-        heard.is_some_and(|heard| heard.leaderless && heard.applied == applied)
+        let report = self.report_of(id);
+        report.is_some_and(|report| report.leaderless && report.applied == applied)
     }
 
-    /// Whether a leader reports that no majority writes its entries. If this replica has `applied` entries since it
-    /// asked, a majority does so again.
+    /// Whether the leader `id` reports that it cannot commit entries. The report is ignored if this replica's `applied`
+    /// index has advanced since.
     pub(crate) fn is_stalled(&self, id: MemberId, applied: u64) -> bool {
-        let heard = self.report_of(id);
-        heard.is_some_and(|heard| heard.stalled && heard.applied == applied)
+        let report = self.report_of(id);
+        report.is_some_and(|report| report.stalled && report.applied == applied)
     }
 
-    /// Whether a replica that was asked has not answered for a while.
+    /// Whether a peer failed to respond to the latest health request, and its last report has expired.
     pub(crate) fn is_away(&self, id: MemberId) -> bool {
-        let is_heard = self.report_of(id).is_some();
-        !is_heard && self.is_silent(id)
+        let has_report = self.report_of(id).is_some();
+        !has_report && self.is_silent(id)
     }
 
-    /// Term and index of the last entry that this replica has acknowledged, by what the others know.
+    /// Term and index of the last entry that this replica has acknowledged, according to its peers.
     pub(crate) fn acknowledged(&self) -> (u64, u64) {
         let peers = self.peers.lock();
-        let known = peers.values().map(|heard| heard.acknowledged);
+        let known = peers.values().map(|report| report.acknowledged);
         known.max().unwrap_or_default()
     }
 
@@ -149,14 +147,14 @@ impl ReplicaHealth {
         Some(self.peers.lock().get(&id)?.response.clone())
     }
 
-    /// The answer to other replicas about disk and data.
+    /// Builds the disk and state-check fields of this replica's health report.
     pub(crate) fn to_response(
         &self,
         marks: &[StateMark],
         row_hashes: &[StateMark],
     ) -> HealthResponse {
         let disk = self.disk();
-        let told = |mark: &StateMark| peer::StateMark {
+        let to_proto = |mark: &StateMark| peer::StateMark {
             index: mark.index,
             digest: Bytes::copy_from_slice(&mark.digest),
         };
@@ -164,8 +162,8 @@ impl ReplicaHealth {
             disk_slow: disk.slow,
             disk_low: disk.low,
             disk_free_bytes: disk.free_bytes,
-            marks: marks.iter().map(told).collect(),
-            row_hashes: row_hashes.iter().map(told).collect(),
+            marks: marks.iter().map(to_proto).collect(),
+            row_hashes: row_hashes.iter().map(to_proto).collect(),
             feature_level: feature::SUPPORTED,
             wall_ms: SystemClock.now_ms(),
             last_gap: self.last_gap.lock().clone(),

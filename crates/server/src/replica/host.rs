@@ -32,13 +32,13 @@ pub struct Host {
     threads: Handles,
     files: FileBudget,
     replica: SetOnce<Arc<Replica>>,
-    /// Held while the data directory gets its identity, or the replica starts.
+    /// Held while the data directory's identity is written, and while the replica starts.
     joining: Mutex<()>,
     alarms: Arc<Alarms>,
     readiness: Readiness,
 }
 
-/// What can keep this process from being ready, apart from Raft.
+/// The conditions of readiness that do not depend on Raft.
 struct Readiness {
     is_stopping: AtomicBool,
     is_etcd_port_open: AtomicBool,
@@ -75,9 +75,9 @@ impl Host {
         }))
     }
 
-    /// Starts the member that the folder belongs to, if any.
+    /// Starts the replica, unless it runs already or the data directory belongs to no cluster yet.
     pub(crate) async fn start_member(self: &Arc<Self>) -> Result<(), ServerError> {
-        // Raft stays in the runtime in which it is started, and a client's call may have led here.
+        // Raft stays in the runtime that starts it, and this function may be called from the request runtime.
         let host = self.clone();
         let starting = self
             .threads
@@ -108,34 +108,33 @@ impl Host {
         if let Some(problem) = replica.address_mismatch(&self.config) {
             tracing::warn!("{problem}");
         }
-        // The lock guarantees that it is not set yet.
+        // The lock guarantees that the replica is not set yet.
         let _ = self.replica.set(Arc::new(replica));
-        // They may have been reloaded before there was a replica.
+        // The settings may have been reloaded before the replica existed.
         self.apply_settings();
         Ok(())
     }
 
-    /// All runtimes.
     pub(crate) fn threads(&self) -> &Handles {
         &self.threads
     }
 
-    /// How the open files are divided up.
+    /// How the limit on open files is divided.
     pub(crate) fn files(&self) -> &FileBudget {
         &self.files
     }
 
-    /// The settings it was started with, which ports, folders, disks and Raft use.
+    /// The settings at startup. Ports, directories, disk limits and Raft use these, and ignore reloads.
     pub(crate) fn config(&self) -> &Config {
         &self.config
     }
 
-    /// The settings in force, which can be reloaded.
+    /// The current settings, including reloaded ones.
     pub(crate) fn settings(&self) -> &Running {
         &self.settings
     }
 
-    /// Applies the settings in force to the coordinator.
+    /// Passes the current settings to the replica's subsystems.
     pub(crate) fn apply_settings(&self) {
         if let Some(replica) = self.replica() {
             replica.subsystems.apply_settings(&self.settings.config());
@@ -147,29 +146,28 @@ impl Host {
         &self.security.peers
     }
 
-    /// TLS of the ports and of outgoing connections.
+    /// The TLS configuration of the ports and of outgoing connections.
     pub(crate) fn security(&self) -> &PortSecurity {
         &self.security
     }
 
-    /// Where clients reach the members, by the list of members.
+    /// The client addresses in the member list.
     pub(crate) fn client_addresses(&self) -> Vec<String> {
         let members = self.replica().map(|replica| replica.consensus().members());
         let members = members.into_iter().flatten();
         members.map(|(_, member)| member.client_addr).collect()
     }
 
-    /// Whether this replica has what the others had when it was started.
+    /// Whether this replica has caught up with the cluster since its start.
     pub(crate) fn is_caught_up(&self) -> bool {
         self.replica().is_some_and(|replica| replica.is_caught_up())
     }
 
-    /// The data folder.
     pub(crate) fn data_dir(&self) -> &DataDir {
         &self.data_dir
     }
 
-    /// The member this process is.
+    /// The replica, or `None` until this process belongs to a cluster.
     pub(crate) fn replica(&self) -> Option<&Arc<Replica>> {
         self.replica.get()
     }
@@ -179,17 +177,16 @@ impl Host {
         self.replica.wait().await
     }
 
-    /// Where alarms are switched on and off.
     pub(crate) fn alarms(&self) -> &Alarms {
         &self.alarms
     }
 
-    /// From now on callers are sent to other replicas.
+    /// Marks this process as stopping. It is then no longer ready, so clients move to other replicas.
     pub(crate) fn begin_stop(&self) {
         self.readiness.is_stopping.store(true, Ordering::Relaxed);
     }
 
-    /// Whether this process was told to stop.
+    /// Whether an orderly shutdown has begun.
     pub(crate) fn is_stopping(&self) -> bool {
         self.readiness.is_stopping.load(Ordering::Relaxed)
     }
@@ -199,7 +196,6 @@ impl Host {
         self.readiness.bootstrap_obstacle.lock().clone()
     }
 
-    /// Whether the client port uses TLS.
     pub(crate) fn has_client_tls(&self) -> bool {
         self.security.client_port.is_some()
     }
@@ -217,20 +213,20 @@ impl Host {
         self.replica().is_some_and(|own| own.is_formed())
     }
 
-    /// Records whether the port of etcd's clients admits them.
+    /// Records whether the etcd port accepts clients.
     pub(crate) fn set_etcd_port_open(&self, admits: bool) {
         self.readiness
             .is_etcd_port_open
             .store(admits, Ordering::Relaxed);
     }
 
-    /// Whether every port that is on lets clients in.
+    /// Whether every enabled port accepts clients.
     pub(crate) fn are_ports_open(&self) -> bool {
         self.config.listen_etcd.is_empty()
             || self.readiness.is_etcd_port_open.load(Ordering::Relaxed)
     }
 
-    /// Which cluster the folder belongs to.
+    /// The cluster ID and node ID stored in the data directory, if any.
     pub(crate) fn identity(&self) -> Option<DataDirIdentity> {
         self.data_dir.identity()
     }
@@ -246,7 +242,7 @@ impl Host {
         }
     }
 
-    /// Becomes a member of a cluster. Repeating it with the same ids is fine.
+    /// Joins a cluster. Repeating the request with the same IDs has no effect.
     pub(crate) async fn join(self: &Arc<Self>, request: &JoinRequest) -> Result<(), Status> {
         let (cluster_id, node_id) = (&request.cluster_id, MemberId(request.node_id));
         {
@@ -278,7 +274,7 @@ impl Host {
         Ok(())
     }
 
-    /// The Raft timeouts in force.
+    /// The current Raft timeouts.
     pub(crate) fn timing(&self) -> Timing {
         match self.replica() {
             Some(replica) => replica.consensus().timing(),
@@ -286,13 +282,13 @@ impl Host {
         }
     }
 
-    /// Whether so many voters refuse connections that no quorum is left.
+    /// Whether so many voters refuse TCP connections that a quorum is impossible.
     pub(crate) fn is_quorum_down(&self) -> bool {
         self.replica()
             .is_some_and(|own| own.consensus().is_quorum_down())
     }
 
-    /// Waits until the member stops by itself. Returns why.
+    /// Waits until Raft, the log or the state store fails. Returns the reason.
     pub(crate) async fn wait_failed(&self) -> String {
         let replica = self.wait_replica().await;
         let mut tick = tokio::time::interval(Duration::from_millis(200));
@@ -304,21 +300,21 @@ impl Host {
             if let Some(error) = replica.log().failure() {
                 return error;
             }
-            // A row that could not be read must not be taken for a missing one.
+            // A read error is fatal, because an unreadable row must not be mistaken for a missing one.
             if let Some(error) = replica.consensus().store().read_failure() {
                 return format!("cannot read its state: {error}");
             }
         }
     }
 
-    /// Waits until the others can go on without this replica, but not for long.
+    /// Waits a limited time until the other members have a quorum without this replica.
     pub(crate) async fn wait_dispensable(&self) {
         if let Some(replica) = self.replica() {
             replica.wait_dispensable().await;
         }
     }
 
-    /// Hands leadership over and stops.
+    /// Transfers leadership and stops the replica.
     pub(crate) async fn stop(&self) {
         if let Some(replica) = self.replica() {
             replica.stop(self.is_stopping()).await;
@@ -330,7 +326,7 @@ impl Leadership for Host {
     fn leader(&self) -> LeaderLocation {
         match self.replica() {
             Some(replica) => replica.node().leader(),
-            // Without a cluster this replica answers itself, saying so.
+            // Without a cluster, the request is handled locally, and fails with an error that explains why.
             None => LeaderLocation::Here,
         }
     }
@@ -347,7 +343,7 @@ impl Leadership for Host {
         let silence = self.replica().map(|replica| replica.unserved_for());
         match silence {
             Some(silence) if self.is_quorum_down() => silence.max(Duration::from_millis(1)),
-            // After this long, an election would have ended.
+            // A normal election would have completed by now.
             Some(silence) if silence > self.timing().election_max * 2 => silence,
             _ => Duration::ZERO,
         }

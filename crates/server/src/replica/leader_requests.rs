@@ -19,8 +19,7 @@ use tonic::{Code, Status};
 
 use super::Replica;
 
-/// Confirms that this replica leads. Returns the index up to which another replica must apply the log to read what was
-/// acknowledged before.
+/// Confirms that this replica leads. Returns the index that a follower must apply before it serves a linearizable read.
 pub(crate) async fn read_index(replica: &Replica) -> Result<ReadIndexResponse, Status> {
     let confirmed = replica.node().barrier(Linearizable).await;
     confirmed.map_err(|error| EtcdError::from(error).to_grpc())?;
@@ -30,13 +29,13 @@ pub(crate) async fn read_index(replica: &Replica) -> Result<ReadIndexResponse, S
     })
 }
 
-/// Renews a lease as the leader. Returns its new time to live in seconds; 0 = there is no such lease.
+/// Renews a lease as the leader. Returns its new TTL in seconds, or 0 if the lease does not exist.
 pub(crate) async fn renew_lease(replica: &Replica, id: i64) -> Result<i64, Status> {
     let renewed = replica.etcd().renew_lease(id).await;
     renewed.map_err(|error| error.to_grpc())
 }
 
-/// Deletes, as the leader, the key of a client that waited for a lock.
+/// Deletes the key of a client that stopped waiting for a lock or an election. Runs on the leader.
 pub(crate) async fn withdraw(replica: &Replica, request: WithdrawRequest) -> Result<(), Status> {
     let etcd = replica.etcd();
     let candidate = Candidate {
@@ -52,19 +51,19 @@ pub(crate) async fn withdraw(replica: &Replica, request: WithdrawRequest) -> Res
     withdrawn.map_err(|error| error.to_grpc())
 }
 
-/// What only the leader knows.
+/// A request that only the leader can serve.
 #[tonic::async_trait]
 pub(crate) trait LeaderRequest: Copy + Send + Sync {
     type Response: Send;
 
-    /// Answers as the leader.
+    /// Executes the request on this replica, which is the leader.
     async fn execute_locally(self, replica: &Replica) -> Result<Self::Response, Status>;
 
-    /// Asks the replica that leads.
+    /// Sends the request to the leader, which is another replica.
     async fn send(self, leader: &PeerLink, timeout: Duration) -> Result<Self::Response, Status>;
 }
 
-/// Asks up to which index the log must be applied to read what was acknowledged before.
+/// Requests the index that a follower must apply before it serves a linearizable read.
 #[derive(Clone, Copy)]
 pub(crate) struct ReadIndex;
 
@@ -81,7 +80,7 @@ impl LeaderRequest for ReadIndex {
     }
 }
 
-/// Renews a lease. The answer is its new time to live in seconds; 0 = there is no such lease.
+/// Renews a lease. The response is its new TTL in seconds, or 0 if the lease does not exist.
 #[derive(Clone, Copy)]
 pub(crate) struct RenewLease(pub(crate) i64);
 
@@ -111,20 +110,20 @@ impl LeaderRequest for &WithdrawRequest {
     }
 }
 
-fn unled() -> Status {
+fn no_leader() -> Status {
     not_applied(Status::unavailable("no leader is available"))
 }
 
-fn unanswered() -> Status {
+fn no_response() -> Status {
     Status::unavailable("the leader is not responding")
 }
 
-/// The error that a caller gets for another replica's refusal. A late leader must not look like the end of the caller's
-/// own deadline: client libraries do not retry after that. A broken connection comes back as `Unknown`.
-pub(crate) fn retryable_status(refusal: Status) -> Status {
-    match refusal.code() {
-        Code::DeadlineExceeded | Code::Cancelled | Code::Unknown => unanswered(),
-        _ => refusal,
+/// Maps a timeout or a broken connection (`Unknown`) on the way to the leader to `Unavailable`. Client libraries would
+/// mistake `DeadlineExceeded` for their own deadline, and would not retry.
+pub(crate) fn retryable_status(error: Status) -> Status {
+    match error.code() {
+        Code::DeadlineExceeded | Code::Cancelled | Code::Unknown => no_response(),
+        _ => error,
     }
 }
 
@@ -132,12 +131,12 @@ impl Replica {
     /// Sends a request to the leader, and [retries](Self::retry) it.
     pub(crate) async fn send_to_leader<Q: LeaderRequest>(
         &self,
-        question: Q,
+        request: Q,
     ) -> Result<Q::Response, Status> {
-        self.retry(|until| self.send_once(question, until)).await
+        self.retry(|until| self.send_once(request, until)).await
     }
 
-    /// Repeats an attempt while the leader is unavailable, for up to [`PATIENCE`]. Each attempt gets that deadline.
+    /// Repeats `attempt` while the leader is unavailable, for up to [`PATIENCE`]. `attempt` receives the deadline.
     pub(crate) async fn retry<T, F>(&self, attempt: impl Fn(Instant) -> F) -> Result<T, Status>
     where
         F: Future<Output = Result<T, Status>>,
@@ -163,27 +162,25 @@ impl Replica {
         }
     }
 
-    /// Asks the leader, or whoever is believed to lead.
-    ///
-    /// # Errors
-    /// There is none, it refuses, or it does not answer in time.
+    /// Sends a request to the presumed leader, without retrying. Fails if no leader is known, or if the leader rejects
+    /// the request or does not respond by `until`.
     pub(crate) async fn send_once<Q: LeaderRequest>(
         &self,
-        question: Q,
+        request: Q,
         until: Instant,
     ) -> Result<Q::Response, Status> {
         let leader = self.node().leader();
         let link = match &leader {
-            LeaderLocation::Here => return question.execute_locally(self).await,
-            LeaderLocation::Unknown => return Err(unled()),
+            LeaderLocation::Here => return request.execute_locally(self).await,
+            LeaderLocation::Unknown => return Err(no_leader()),
             LeaderLocation::There(leader) => self.links().connected(MemberId(leader.id))?,
         };
         let timeout = until.saturating_duration_since(Instant::now());
-        let answer = pin!(question.send(&link, timeout));
-        let answer =
-            answer_wait::wait_for_answer(timeout, || self.node().leader() == leader, answer).await;
-        answer
-            .unwrap_or_else(|_| Err(unanswered()))
+        let sent = pin!(request.send(&link, timeout));
+        let response =
+            answer_wait::wait_for_answer(timeout, || self.node().leader() == leader, sent).await;
+        response
+            .unwrap_or_else(|_| Err(no_response()))
             .map_err(retryable_status)
     }
 }

@@ -14,17 +14,17 @@ use super::markers;
 
 /// Time between two checks.
 const INTERVAL: Duration = Duration::from_secs(1);
-/// How long a start waits for the others' answers. Those that are down or starting refuse the connection at once.
+/// How long startup waits for the other members to respond. Connecting to one that is down or starting fails at once.
 const START_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Why a log that ends at `position` cannot be used, if this replica has acknowledged more. Both are a term and an
-/// index; `position` must be read after the answer that reports the acknowledgement.
-fn lacking(folder: &Path, position: (u64, u64), acknowledged: (u64, u64)) -> Option<String> {
+/// Returns an error message if the log ends at `position` although this replica has `acknowledged` a later entry. Both
+/// are (term, index). `position` must be read after the report of the acknowledgment has arrived.
+fn lacking(data_dir: &Path, position: (u64, u64), acknowledged: (u64, u64)) -> Option<String> {
     (position < acknowledged).then(|| {
         format!(
             "the log in {} ends at index {} of term {}, but this replica had acknowledged index {} of term {}: the \
              data directory or the machine was rolled back to an earlier state; {REJOIN}",
-            folder.display(),
+            data_dir.display(),
             position.1,
             position.0,
             acknowledged.1,
@@ -33,32 +33,32 @@ fn lacking(folder: &Path, position: (u64, u64), acknowledged: (u64, u64)) -> Opt
     })
 }
 
-/// Asks the other members before this one takes part again. Otherwise a new leader could complete its log, and nobody
-/// would notice that it has lost votes and entries.
+/// Checks with the other members for lost entries, before Raft starts. Afterwards a new leader could fill in the log,
+/// which would hide that this replica has lost votes and entries.
 pub(crate) async fn find_lost_entries(
-    folder: &Path,
+    data_dir: &Path,
     links: &GrpcLinks,
     log: &LogMonitor,
 ) -> Option<String> {
-    let asked = links.peers().into_values().map(|peer| async move {
-        let asking = async {
+    let reports = links.peers().into_values().map(|peer| async move {
+        let request = async {
             peer.first_link(START_TIMEOUT)
                 .await?
                 .health(START_TIMEOUT)
                 .await
         };
-        let answer = tokio::time::timeout(START_TIMEOUT, asking)
+        let report = tokio::time::timeout(START_TIMEOUT, request)
             .await
             .ok()?
             .ok()?;
-        Some((answer.acknowledged_term, answer.acknowledged_index))
+        Some((report.acknowledged_term, report.acknowledged_index))
     });
-    let acknowledged = join_all(asked).await.into_iter().flatten().max()?;
-    lacking(folder, log.position()?, acknowledged)
+    let acknowledged = join_all(reports).await.into_iter().flatten().max()?;
+    lacking(data_dir, log.position()?, acknowledged)
 }
 
-/// Waits until another member knows of an entry that this replica has acknowledged and lacks. That ends its membership,
-/// so two checks in a row must find it.
+/// Waits until a peer reports an entry that this replica has acknowledged but no longer has. This takes the replica out
+/// of service permanently, so two consecutive checks must agree.
 pub(crate) async fn wait_lost_entries(host: &Host, replica: &Replica) -> String {
     let mut is_suspected = false;
     let mut tick = tokio::time::interval(INTERVAL);

@@ -7,7 +7,7 @@ use quorate_raft_store::DataDir;
 
 use crate::ServerError;
 
-/// A reason not to serve, with the file that holds it; the file is there only in a folder that is out of use.
+/// A file whose presence takes a data directory out of service. The file contains the reason.
 pub(crate) struct Marker {
     file: &'static str,
     error: fn(String) -> ServerError,
@@ -18,20 +18,20 @@ pub(crate) const REMOVED: Marker = Marker {
     file: "REMOVED",
     error: ServerError::Removed,
 };
-/// Its data differs from the others', or is damaged.
+/// This member's data is corrupt, or differs from that of the other members.
 pub(crate) const OUT_OF_SERVICE: Marker = Marker {
     file: "OUT_OF_SERVICE",
     error: ServerError::OutOfService,
 };
 
 impl Marker {
-    /// Writes the reason into the folder.
-    pub(crate) fn write_reason(&self, folder: &DataDir, reason: &str) {
+    /// Creates the marker file. A failure is only logged.
+    pub(crate) fn write_reason(&self, data_dir: &DataDir, reason: &str) {
         let write = || {
-            let mut file = File::create(folder.path().join(self.file))?;
+            let mut file = File::create(data_dir.path().join(self.file))?;
             file.write_all(format!("{reason}\n").as_bytes())?;
             file.sync_all()?;
-            File::open(folder.path())?.sync_all()
+            File::open(data_dir.path())?.sync_all()
         };
         if let Err(error) = write() {
             let file = self.file;
@@ -40,8 +40,8 @@ impl Marker {
     }
 
     /// Fails if the directory has this marker.
-    pub(crate) fn refuse(&self, folder: &DataDir) -> Result<(), ServerError> {
-        let path = folder.path().join(self.file);
+    pub(crate) fn refuse(&self, data_dir: &DataDir) -> Result<(), ServerError> {
+        let path = data_dir.path().join(self.file);
         match std::fs::read_to_string(&path) {
             Ok(reason) => Err((self.error)(reason.trim_end().to_owned())),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
@@ -53,11 +53,8 @@ impl Marker {
     }
 }
 
-/// Refuses a folder that is out of use.
-///
-/// # Errors
-/// `Removed` or `OutOfService`, with the reason that was noted.
-pub(crate) fn check(folder: &DataDir) -> Result<(), ServerError> {
-    REMOVED.refuse(folder)?;
-    OUT_OF_SERVICE.refuse(folder)
+/// Fails with the recorded reason if the data directory has any marker.
+pub(crate) fn check(data_dir: &DataDir) -> Result<(), ServerError> {
+    REMOVED.refuse(data_dir)?;
+    OUT_OF_SERVICE.refuse(data_dir)
 }

@@ -18,13 +18,13 @@ use tonic::Status;
 use super::Replica;
 use super::leader_requests::ReadIndex;
 
-/// Further readers are rejected.
+/// The length of the queue. When it is full, reads are rejected.
 const WAITING_MAX: usize = 16_384;
-/// ReadIndex requests in flight. With a second one, a reader that arrives during the first need not wait for its end.
+/// Maximum number of rounds (ReadIndex requests) in flight. With two, a new reader need not wait for the current round.
 const ROUNDS_MAX: usize = 2;
 /// How long a round waits until the read index is applied. Followers learn of a commit milliseconds after the leader.
 const ROUND_APPLY_TIMEOUT: Duration = Duration::from_millis(100);
-/// How much longer a reader waits for that if it cannot be forwarded.
+/// How much longer an etcd read, which cannot be forwarded, waits until the read index is applied.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(5);
 
 type Reader = oneshot::Sender<Result<Round, Status>>;
@@ -37,11 +37,11 @@ struct Round {
     has_same_settings: bool,
 }
 
-/// The readers that wait for a round.
+/// The readers that wait for the next ReadIndex round.
 pub(super) struct ReadQueue {
     queue: mpsc::Sender<Reader>,
     waiting: Mutex<mpsc::Receiver<Reader>>,
-    /// The last read index that a round gave up waiting for.
+    /// The latest read index that was not applied within [`ROUND_APPLY_TIMEOUT`].
     missed: AtomicU64,
 }
 
@@ -72,11 +72,10 @@ fn etcd_status(error: ApiError) -> Status {
 }
 
 impl Replica {
-    /// Waits until this replica has applied everything that was acknowledged before this call. etcd reads use it: they
-    /// are never forwarded, so they wait through an election.
+    /// Waits until this replica has applied every write that was acknowledged before now. etcd reads use it: they are
+    /// never forwarded, so they wait through an election.
     ///
-    /// # Errors
-    /// There is no leader for too long, this replica lags too far behind, or too many readers wait.
+    /// Fails if there is no leader for too long, this replica lags too far behind, or the queue is full.
     pub(crate) async fn catch_up(&self) -> Result<(), Status> {
         if self.node().is_leading() && self.node().barrier(Linearizable).await.is_ok() {
             return Ok(());
@@ -101,7 +100,7 @@ impl Replica {
         round.is_ok_and(|round| round.has_same_settings && has_applied(round.index))
     }
 
-    /// Runs the rounds.
+    /// Runs ReadIndex rounds for the queued readers.
     pub(crate) async fn serve_reads(&self) -> Infallible {
         let mut waiting = self.reads.waiting.lock().await;
         let mut rounds = FuturesUnordered::new();
@@ -146,7 +145,7 @@ mod tests {
 
     use crate::config::tests::with_rows;
 
-    /// UPDATE_DOCS=1 writes the table again.
+    /// Run with UPDATE_DOCS=1 to regenerate the table.
     #[test]
     fn the_documentation_says_what_every_replica_answers() {
         let path = "../../docs/grpc.md";

@@ -11,13 +11,13 @@ use tokio::sync::Notify;
 use super::host::Host;
 use crate::config::Changed;
 
-/// Time between two checks of the file. A changed file is read at the next check, if it is the same then.
-const LOOK: Duration = Duration::from_secs(2);
+/// Time between two checks of the settings file. A change is loaded once two consecutive checks see the same file.
+const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 impl Host {
-    /// Reloads the settings. With an error in them nothing changes, and an alarm is on until they are read without one.
+    /// Reloads the settings. If they are invalid, nothing changes, and an alarm stays raised until a reload succeeds.
     pub(crate) fn reload(&self) -> ReloadConfigResponse {
-        let mut told = ReloadConfigResponse::default();
+        let mut response = ReloadConfigResponse::default();
         match self.settings().reload() {
             Ok(changed) => {
                 self.alarms().set(Alarm::Settings, None);
@@ -25,24 +25,24 @@ impl Host {
                     self.apply_settings();
                 }
                 for one in &changed {
-                    tell(one);
+                    log_change(one);
                 }
-                told.changed = changed.into_iter().map(changed_setting).collect();
+                response.changed = changed.into_iter().map(changed_setting).collect();
             }
             Err(problems) => {
-                told.problems = problems.iter().map(ToString::to_string).collect();
+                response.problems = problems.iter().map(ToString::to_string).collect();
                 let text = format!(
                     "failed to reload the settings; keeping the previous ones: {}",
-                    told.problems.join("; ")
+                    response.problems.join("; ")
                 );
                 self.alarms().set(Alarm::Settings, Some(text));
             }
         }
-        told
+        response
     }
 
-    /// Raises the same alarm if the replica was started with wrong settings.
-    fn tell_tolerated(&self) {
+    /// Raises the settings alarm if invalid settings were replaced by defaults at startup.
+    fn report_tolerated(&self) {
         let wrong = self.settings().tolerated();
         if !wrong.is_empty() {
             let wrong: Vec<String> = wrong.iter().map(ToString::to_string).collect();
@@ -55,7 +55,7 @@ impl Host {
     }
 }
 
-fn tell(changed: &Changed) {
+fn log_change(changed: &Changed) {
     let Changed { key, from, to, .. } = changed;
     match changed.needs_restart {
         true => tracing::warn!("{key} will change from {from} to {to} after a restart"),
@@ -73,12 +73,12 @@ fn changed_setting(changed: Changed) -> ChangedSetting {
     }
 }
 
-/// Reloads the settings when the file changes and at each notice of `hangups`, passed on to `certificates`. Never ends.
+/// Reloads the settings when the file changes or `hangups` is notified. A hangup also notifies `certificates`.
 pub(crate) async fn watch(host: &Arc<Host>, hangups: &Notify, certificates: &Notify) -> Infallible {
-    host.tell_tolerated();
-    let mut tick = tokio::time::interval(LOOK);
+    host.report_tolerated();
+    let mut tick = tokio::time::interval(CHECK_INTERVAL);
     loop {
-        let asked = tokio::select! {
+        let is_hangup = tokio::select! {
             _ = tick.tick() => false,
             () = hangups.notified() => {
                 certificates.notify_one();
@@ -86,12 +86,12 @@ pub(crate) async fn watch(host: &Arc<Host>, hangups: &Notify, certificates: &Not
             }
         };
         let host = host.clone();
-        let look = move || {
-            if asked || host.settings().is_outdated() {
+        let check = move || {
+            if is_hangup || host.settings().is_outdated() {
                 host.reload();
             }
         };
-        // If the task panics or the runtime ends, the old settings stay in force.
-        let _ = tokio::task::spawn_blocking(look).await;
+        // If the task panics or the runtime shuts down, the old settings stay in effect.
+        let _ = tokio::task::spawn_blocking(check).await;
     }
 }

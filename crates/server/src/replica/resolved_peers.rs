@@ -9,12 +9,12 @@ use std::path::Path;
 use quorate_replica::links::GrpcLinks;
 use quorate_replica::transport::MemberLinks;
 
-/// In the data directory; each line is `HOST:PORT IP:PORT`.
+/// The file's name in the data directory. Each line is `HOST:PORT IP:PORT`.
 const FILE: &str = "resolved-peers";
 
 type Resolved = BTreeMap<String, SocketAddr>;
 
-/// The socket addresses by peer address.
+/// Reads the saved socket address of each peer address.
 pub(crate) fn read(directory: &Path) -> Resolved {
     let text = std::fs::read_to_string(directory.join(FILE)).unwrap_or_default();
     let entry = |line: &str| {
@@ -46,7 +46,7 @@ pub(crate) async fn keep_current(directory: &Path, links: &GrpcLinks) -> Infalli
                 tracing::warn!(%error, "failed to save the members' IP addresses; a restart will need DNS");
             }
         }
-        // It cannot fail: `links` holds the sender.
+        // This cannot fail, because `links` holds the sender.
         let _ = changes.changed().await;
     }
 }

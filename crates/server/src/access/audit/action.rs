@@ -17,10 +17,10 @@ use quorate_rpc::proto::quorate::collection::{
 use quorate_rpc::status;
 use tonic::Status;
 
-/// Segments that are named of many.
-const SEGMENTS_NAMED: usize = 10;
+/// How many segment IDs a description lists.
+const SEGMENTS_LISTED: usize = 10;
 
-/// Returns from the function if the message has one of these types.
+/// Returns the matching text from the enclosing function if the message has one of the listed types.
 macro_rules! by_type {
     ($message:ident; $($type:ty, |$it:ident| $text:expr;)*) => {
         $(if let Some($it) = $message.downcast_ref::<$type>() {
@@ -37,7 +37,7 @@ fn named(what: &str, name: &str, id: i64) -> String {
     }
 }
 
-/// The name that something comes back under, if it is a new one.
+/// The suffix for an item that is restored under a new name.
 fn renamed(new_name: &str) -> String {
     match new_name {
         "" => String::new(),
@@ -45,7 +45,7 @@ fn renamed(new_name: &str) -> String {
     }
 }
 
-/// The changes of a collection's settings.
+/// Describes the changes to a collection's properties.
 fn altered(request: &AlterCollectionRequest) -> String {
     let set = request.properties.iter();
     let set = set.map(|pair| format!("{}={}", pair.key, pair.value));
@@ -65,22 +65,22 @@ fn addresses(members: &[admin::Replica]) -> String {
     addresses.join(", ")
 }
 
-/// Segments by id, of many the first ones.
+/// Lists the first segment IDs, and counts the rest.
 fn segments(ids: &[i64]) -> String {
     let named: Vec<String> = ids
         .iter()
-        .take(SEGMENTS_NAMED)
+        .take(SEGMENTS_LISTED)
         .map(i64::to_string)
         .collect();
     let named = format!("segments {}", named.join(", "));
-    match ids.len().saturating_sub(SEGMENTS_NAMED) {
+    match ids.len().saturating_sub(SEGMENTS_LISTED) {
         0 => named,
         more => format!("{named} and {more} more"),
     }
 }
 
-/// What a request is about in a few words: IDs and names, no secrets. `name_of` finds the name of a collection
-/// or an index.
+/// Describes a request's subject in a few words: IDs and names, but no secrets. `name_of` looks up the name of a
+/// collection or an index.
 pub(super) fn about(request: &dyn Any, name_of: &dyn Fn(i64) -> Option<String>) -> String {
     let item = |kind: &str, name: &str, id: i64| match name_of(id).filter(|it| !it.is_empty()) {
         Some(known) if name.is_empty() => format!("{kind} {known} ({id})"),
@@ -151,7 +151,7 @@ pub(super) fn about(request: &dyn Any, name_of: &dyn Fn(i64) -> Option<String>) 
     String::new()
 }
 
-/// How a request ended, by its response or its error.
+/// Describes a request's outcome, given its response or error.
 pub(super) fn outcome(response: Result<&dyn Any, &Status>) -> String {
     let response = match response {
         Ok(response) => response,
@@ -171,11 +171,11 @@ pub(super) fn outcome(response: Result<&dyn Any, &Status>) -> String {
     "done".to_owned()
 }
 
-/// The outcome of a Milvus method, which has its error in the response.
+/// The outcome of a Milvus method, which reports errors in the response body.
 fn in_body(response: &impl status::MilvusReply) -> String {
     match response.status().map_or(Ok(()), status::check) {
         Ok(()) => "done".to_owned(),
-        Err(refusal) => format!("failed: {}", refusal.reason),
+        Err(error) => format!("failed: {}", error.reason),
     }
 }
 

@@ -1,5 +1,5 @@
-//! etcd requests that read or write a few keys. They are cheap enough for one task to handle many, bypassing the port's
-//! layers. Each still runs its regular handler.
+//! The requests that qualify for the fast path: they read or write a few keys, so one task can handle many of them.
+//! They bypass the port's layers, but run the same handlers as on the regular path.
 
 use std::pin::pin;
 
@@ -14,47 +14,46 @@ use crate::access::Credentials;
 use crate::etcd::kv::deletes_ranges;
 use crate::etcd::{EtcdServices, GrpcResult};
 
-/// Longest request in bytes.
+/// Maximum size of a request on the fast path.
 const REQUEST_BYTES_MAX: usize = 16 << 10;
-/// Longest expected response to a write in bytes.
+/// Maximum expected size of the response to a write on the fast path.
 const RESPONSE_BYTES_MAX: usize = 16 << 10;
-/// What the paths of the methods begin with.
+/// The path prefix of the KV service's methods.
 const KEYS: &str = "/etcdserverpb.KV/";
 
-/// Such a call.
+/// A KV request that qualifies for the fast path.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum KvRequest {
-    /// Reads a key, after everything that was acknowledged before.
+    /// A linearizable read of one key.
     Range(api::RangeRequest),
     Put(api::PutRequest),
-    /// Deletes a key.
+    /// A deletion of one key.
     DeleteRange(api::DeleteRangeRequest),
-    /// Changes keys, and reads no ranges.
+    /// A transaction that writes, and neither reads nor deletes a range.
     Txn(api::TxnRequest),
 }
 
 impl KvRequest {
-    /// The call of the method at this path with this message, framed as in a gRPC call; none if it is no small one, or
-    /// cannot be read.
+    /// Decodes the gRPC frame of a request to `path`. Returns `None` if it is malformed or does not qualify.
     pub(crate) fn read(path: &str, framed: &Bytes) -> Option<Self> {
         let method = path.strip_prefix(KEYS)?;
         if framed.len() > REQUEST_BYTES_MAX {
             return None;
         }
-        let (&[is_packed, l0, l1, l2, l3], message) = framed.split_first_chunk::<5>()?;
+        let (&[compressed, l0, l1, l2, l3], message) = framed.split_first_chunk::<5>()?;
         let length = u32::from_be_bytes([l0, l1, l2, l3]);
-        if is_packed != 0 || usize::try_from(length) != Ok(message.len()) {
+        if compressed != 0 || usize::try_from(length) != Ok(message.len()) {
             return None;
         }
         let message = framed.slice_ref(message);
-        let call = match method {
+        let kv = match method {
             "Range" => Self::Range(Message::decode(message).ok()?),
             "Put" => Self::Put(Message::decode(message).ok()?),
             "DeleteRange" => Self::DeleteRange(Message::decode(message).ok()?),
             "Txn" => Self::Txn(Message::decode(message).ok()?),
             _ => return None,
         };
-        call.is_small().then_some(call)
+        kv.is_small().then_some(kv)
     }
 
     fn is_small(&self) -> bool {
@@ -66,19 +65,18 @@ impl KvRequest {
         }
     }
 
-    /// Whether it changes nothing.
     pub(crate) fn only_reads(&self) -> bool {
         matches!(self, Self::Range(_))
     }
 }
 
 impl EtcdServices {
-    /// Whether the response to a write would be too large for it to count as small. Only the leader asks.
-    pub(crate) fn has_large_response(&self, call: &KvRequest) -> bool {
+    /// Whether the response to a write would be too large for the fast path. Only the leader checks this.
+    pub(crate) fn has_large_response(&self, kv: &KvRequest) -> bool {
         let Ok(replica) = self.host.member() else {
             return false;
         };
-        let bytes = match call {
+        let bytes = match kv {
             KvRequest::Range(_) => return false,
             KvRequest::Put(request) => replica.etcd().response_bytes(request),
             KvRequest::DeleteRange(request) => replica.etcd().response_bytes(request),
@@ -87,13 +85,13 @@ impl EtcdServices {
         !bytes.is_ok_and(|bytes| bytes <= RESPONSE_BYTES_MAX)
     }
 
-    /// Counts a write that is about to be executed here.
-    pub(crate) fn count_fast_write(&self, call: &KvRequest, sender: &impl Credentials) {
+    /// Counts a write in the client activity statistics, before this replica executes it.
+    pub(crate) fn count_fast_write(&self, kv: &KvRequest, sender: &impl Credentials) {
         let Ok(replica) = self.host.member() else {
             return;
         };
         replica.etcd().activity().count_write(|| {
-            let (key, bytes) = match call {
+            let (key, bytes) = match kv {
                 KvRequest::Range(_) => return None,
                 KvRequest::Put(put) => (&put.key[..], put.encoded_len()),
                 KvRequest::DeleteRange(delete) => (&delete.key[..], delete.encoded_len()),
@@ -104,23 +102,23 @@ impl EtcdServices {
         });
     }
 
-    /// Answers a call, and returns the message framed as in a gRPC call. A read sees what is applied here. `keys` are
-    /// those that the caller may use, where roles are on. A panic fails this call, and none of those that share its task.
+    /// Executes a request, and returns the response as a gRPC frame. A read sees this replica's applied state. `keys`
+    /// are the client's key bounds, if roles are enabled. A panic fails only this request, not the rest of the batch.
     pub(crate) async fn execute(
         &self,
-        call: KvRequest,
+        kv: KvRequest,
         keys: Option<KeyBounds>,
     ) -> Result<Bytes, Status> {
-        let answer = pin!(self.dispatch(call, keys));
-        let answer = run_once("etcd-call", answer).await;
-        answer.unwrap_or_else(|| {
+        let response = pin!(self.dispatch(kv, keys));
+        let response = run_once("etcd-call", response).await;
+        response.unwrap_or_else(|| {
             let problem = "internal error while handling the request; see the replica's log";
             Err(Status::internal(problem))
         })
     }
 
-    async fn dispatch(&self, call: KvRequest, keys: Option<KeyBounds>) -> Result<Bytes, Status> {
-        match call {
+    async fn dispatch(&self, kv: KvRequest, keys: Option<KeyBounds>) -> Result<Bytes, Status> {
+        match kv {
             KvRequest::Range(message) => framed(self.run_range(request(message, keys)).await),
             KvRequest::Put(message) => framed(self.run_put(request(message, keys)).await),
             KvRequest::DeleteRange(message) => {
@@ -139,14 +137,14 @@ fn request<T>(message: T, keys: Option<KeyBounds>) -> Request<T> {
     request
 }
 
-fn framed<T: Message>(answer: GrpcResult<T>) -> Result<Bytes, Status> {
-    let message = answer?.into_inner();
+fn framed<T: Message>(response: GrpcResult<T>) -> Result<Bytes, Status> {
+    let message = response?.into_inner();
     let length = message.encoded_len();
-    let length_told = u32::try_from(length);
-    let length_told = length_told.map_err(|_| Status::out_of_range("the response is too large"))?;
+    let prefix = u32::try_from(length);
+    let prefix = prefix.map_err(|_| Status::out_of_range("the response is too large"))?;
     let mut framed = BytesMut::with_capacity(5 + length);
     framed.put_u8(0);
-    framed.put_u32(length_told);
+    framed.put_u32(prefix);
     let written = message.encode(&mut framed);
     written.map_err(|error| Status::internal(error.to_string()))?;
     Ok(framed.freeze())

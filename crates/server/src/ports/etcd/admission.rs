@@ -20,54 +20,54 @@ use crate::process::watchdog::Watchdog;
 use crate::replica::host::Host;
 
 /// Time between two checks of this replica's condition.
-const LOOK: Duration = Duration::from_millis(50);
-/// The same before it has served for the first time.
-const LOOK_STARTING: Duration = Duration::from_millis(5);
-/// How long callers have to read their last answers.
-const PARTING: Duration = Duration::from_millis(50);
-/// After this many longest election timeouts without a leader, callers are sent to other replicas.
+const CHECK_INTERVAL: Duration = Duration::from_millis(50);
+/// Time between two checks while this replica is starting.
+const STARTUP_CHECK_INTERVAL: Duration = Duration::from_millis(5);
+/// How long clients have to read their last responses before their connections are closed.
+const CLOSE_DELAY: Duration = Duration::from_millis(50);
+/// The port closes after this many maximum election timeouts without a leader.
 const ELECTIONS: u32 = 3;
 
-/// Admits etcd's clients, or not.
+/// Opens and closes the etcd port according to this replica's condition.
 pub(super) struct EtcdAdmission {
     availability: watch::Sender<Availability>,
-    lines: ConnectionHandles,
+    connections: ConnectionHandles,
     watchdog: Option<Arc<Watchdog>>,
 }
 
-/// Whether callers are served, or will be as soon as an election is over.
+/// Whether the port should be open: this replica serves clients, or will as soon as an election completes.
 fn is_open(condition: Condition, unserved_for: Duration, election: Duration) -> bool {
     match condition {
-        // No other replica takes writes either, and reads go on.
+        // During a stall, no other replica accepts writes either, and reads still work.
         Condition::Ready | Condition::Stalled => true,
         Condition::Stopping
         | Condition::NoLeader
         | Condition::NoQuorum
         | Condition::LeaderUnreachable => unserved_for < election * ELECTIONS,
-        // It has never served since it was started.
+        // This replica has not served since its start.
         Condition::WaitingForInit | Condition::Starting | Condition::CatchingUp => false,
     }
 }
 
 impl EtcdAdmission {
-    /// Closed at first. If this process hangs, the watchdog ends the connections that were admitted.
+    /// The port is initially closed. If this process hangs, `watchdog` closes the admitted connections.
     pub(super) fn new(watchdog: Option<Arc<Watchdog>>) -> Self {
         Self {
             availability: watch::Sender::new(Availability::Closed),
-            lines: ConnectionHandles::default(),
+            connections: ConnectionHandles::default(),
             watchdog,
         }
     }
 
-    /// Reports whether the port is open.
+    /// Subscribes to the port's availability.
     pub(super) fn availability(&self) -> watch::Receiver<Availability> {
         self.availability.subscribe()
     }
 
-    /// Admits a caller; `None`: not this one.
+    /// Admits a connection. While the port is closed, drops it and returns `None`.
     pub(super) fn admit(&self, mut caller: ServerConnection) -> Option<ServerConnection> {
-        // Added before the check, so that a caller who comes while the port closes is hung up on, too.
-        self.lines.add(caller.line());
+        // Registered before the check, so that a connection that arrives while the port closes is closed too.
+        self.connections.add(caller.line());
         if *self.availability.borrow() == Availability::Closed {
             return None;
         }
@@ -77,7 +77,7 @@ impl EtcdAdmission {
         Some(caller)
     }
 
-    /// Admits callers while this replica can serve, and no more once the port is `closed`.
+    /// Keeps the port open while this replica can serve, until `closed` is canceled.
     pub(super) async fn follow_readiness(
         &self,
         host: &Host,
@@ -95,29 +95,29 @@ impl EtcdAdmission {
                 true => Availability::Open,
             };
             let has_changed = opens == (*self.availability.borrow() == Availability::Closed);
-            // First, so that no client that is admitted finds this replica not ready.
+            // Set before the port opens, so that an admitted client never sees this replica as not ready.
             host.set_etcd_port_open(opens);
-            // Only changes are sent: every open stream wakes at them.
+            // Only changes are sent, because each notification wakes every open stream.
             self.availability
                 .send_if_modified(|before| std::mem::replace(before, now) != now);
             if has_changed && opens {
                 tracing::info!("accepting etcd clients");
             } else if has_changed {
-                sleep(PARTING).await;
-                let connections = self.lines.hang_up();
+                sleep(CLOSE_DELAY).await;
+                let connections = self.connections.hang_up();
                 let why = condition.name();
                 tracing::warn!(
                     connections,
                     "closed etcd client connections so that clients fail over: {why}"
                 );
             }
-            let look = if condition == Condition::Starting {
-                LOOK_STARTING
+            let interval = if condition == Condition::Starting {
+                STARTUP_CHECK_INTERVAL
             } else {
-                LOOK
+                CHECK_INTERVAL
             };
             tokio::select! {
-                () = sleep(look) => {}
+                () = sleep(interval) => {}
                 () = closed.cancelled(), if opens => {}
             }
         }

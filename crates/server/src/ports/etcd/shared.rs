@@ -12,7 +12,7 @@ use tower::{Service, ServiceExt};
 
 use crate::ports::context::ClientService;
 
-/// The HTTP paths that etcd serves, beside those of its gateway.
+/// The HTTP paths that etcd serves in addition to its JSON gateway.
 const ETCD_PAGES: [&str; 5] = ["/health", "/livez", "/readyz", "/version", "/metrics"];
 
 /// Sends etcd's requests to `etcd`, and all others to `client_api`, if there is one.
@@ -22,12 +22,11 @@ pub(super) struct SharedPort<S> {
     pub(super) client_api: Option<ClientService>,
 }
 
-fn is_of_etcd_client(request: &Request<Body>) -> bool {
+fn is_etcd_request(request: &Request<Body>) -> bool {
     let path = request.uri().path();
-    let is_etcds =
-        Call::is_etcd_path(path) || path.starts_with("/v3") || ETCD_PAGES.contains(&path);
-    // A follower expects Quorate's errors, which it translates itself.
-    is_etcds && !request.headers().contains_key(headers::FORWARDED)
+    let is_etcd = Call::is_etcd_path(path) || path.starts_with("/v3") || ETCD_PAGES.contains(&path);
+    // A forwarded request goes to the client API: the follower expects Quorate's errors, and translates them itself.
+    is_etcd && !request.headers().contains_key(headers::FORWARDED)
 }
 
 impl<S> Service<Request<Body>> for SharedPort<S>
@@ -44,7 +43,7 @@ where
 
     fn call(&mut self, request: Request<Body>) -> Self::Future {
         match &self.client_api {
-            Some(client_api) if !is_of_etcd_client(&request) => {
+            Some(client_api) if !is_etcd_request(&request) => {
                 Either::Right(client_api.clone().oneshot(request))
             }
             _ => Either::Left(self.etcd.call(request)),

@@ -1,5 +1,5 @@
-//! The peer port: Raft's RPCs, and the client requests that other members forward. Both are authenticated as a peer's,
-//! and bound to this cluster and member.
+//! The peer port: Raft's RPCs, and the client requests that other members forward. For both, the sender must
+//! authenticate as a peer and address this cluster and member.
 //!
 //! A forwarded request and its connection move to the request runtime, so that they cannot delay Raft's heartbeats.
 
@@ -31,10 +31,10 @@ use crate::ports::context::{ClientService, PortContext};
 use crate::process::open_files::PEERS_MAX;
 
 const BACKLOG: u32 = 1024;
-/// The idle time before a ping, and its timeout. The other side notices a dead connection sooner, and replaces it.
+/// The idle time before a ping, and the ping's timeout. The connecting side detects a dead connection sooner.
 const KEEP_ALIVE: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(8));
 
-/// Serves the peer port until `closed`, and forwarded requests with `clients`. Returns why it has stopped.
+/// Serves the peer port until `closed` is canceled, passing forwarded requests to `clients`. Returns why it stopped.
 pub(in crate::ports) async fn serve(
     context: PortContext,
     socket: TcpSocket,
@@ -90,13 +90,13 @@ impl Router {
         route: &HeaderValue,
         request: &mut Request<Body>,
     ) -> Result<(), Status> {
-        // The sender waits for another leader after this code.
+        // This code makes the sender wait for another leader.
         let unavailable = |status: Status| to_grpc(Code::ServiceUnavailable, status.message());
         self.service
             .addressee(Route::from_header(route).as_ref())
             .map_err(unavailable)?;
         if let Some(caller) = request.extensions_mut().get_mut::<Caller>() {
-            // Without TLS, whatever reaches this port can act as a replica anyway.
+            // Without TLS, any host that reaches this port can act as a replica anyway.
             (caller.is_peer, caller.was_asked) = (true, true);
             caller.line.move_to(&self.service.host.threads().requests);
         }

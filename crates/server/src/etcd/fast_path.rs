@@ -2,8 +2,8 @@
 //! connections: reads share one ReadIndex request, writes are forwarded or proposed together, and responses are written
 //! together. The leader also uses it for the writes that followers forward.
 //!
-//! Invariant: [`EtcdFastPath::accept`] takes a request only if every layer would pass it on unchanged. Any other request
-//! takes the regular path, as does one that finds no leader, so each rejection is implemented in one place.
+//! Invariant: [`EtcdFastPath::accept`] takes a request only if every layer would pass it on unchanged. Any other
+//! request takes the regular path, as does one that finds no leader, so each rejection is implemented in one place.
 
 mod request;
 

@@ -88,8 +88,8 @@ impl Replica {
         applied.map_err(|error| etcd_status(error.into()))
     }
 
-    /// Like [`catch_up`](Self::catch_up), but only for one round. Metadata reads use it, and are forwarded to the leader
-    /// if it returns false.
+    /// Like [`catch_up`](Self::catch_up), but only for one round. Metadata reads use it, and are forwarded to the
+    /// leader if it returns false.
     pub(crate) async fn try_catch_up(&self) -> bool {
         let has_applied = |index| self.node().applied_index() >= index;
         // While this replica lags, waiting would only delay the request.

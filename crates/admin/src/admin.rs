@@ -11,7 +11,7 @@ use tokio::runtime::Handle;
 /// The settings of [`Admin`].
 #[derive(Clone, Debug, PartialEq)]
 pub struct AdminSettings {
-    /// The time between two periodic consistency checks.
+    /// The interval between periodic consistency checks.
     pub check_interval: Duration,
     /// How long the request token of an annotation write is kept, so that a retry is recognized.
     pub request_token_ttl: Duration,
@@ -25,7 +25,7 @@ pub struct Admin {
 }
 
 impl Admin {
-    /// A subsystem that runs once it is passed to [`Node::start`]. Its loops run in `background`.
+    /// Creates the subsystem, which runs once it is passed to [`Node::start`]. Its loops run in `background`.
     pub fn new(settings: AdminSettings, node: Arc<Node>, background: Handle) -> Arc<Self> {
         Arc::new(Self {
             node,
@@ -39,7 +39,8 @@ impl Admin {
         self.settings.store(Arc::new(settings));
     }
 
-    /// The cluster's time. Only the leader has a clock, so a stale read gets the last bound in the log.
+    /// The cluster's current time. Only the leader has a clock, so a stale read uses the clock bound in the log, and a
+    /// follower read fails with `NotLeader` and is forwarded.
     pub(crate) fn now(&self, state: &State, consistency: Consistency) -> Result<Ts> {
         match consistency {
             Consistency::Linearizable => Ok(self.node.epoch()?.clock.stamp()),

@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 /// What an alarm is about.
 #[derive(PartialEq)]
 enum Subject {
-    /// The replica that raises it.
+    /// The replica that raises the alarm.
     Replica,
     /// The whole cluster.
     Cluster,
@@ -33,7 +33,7 @@ macro_rules! alarms {
                 match self { $(Self::$alarm => $name),* }
             }
 
-            /// Whether the alarm is about the whole cluster, and not about the replica that raises it.
+            /// Whether the alarm concerns the whole cluster rather than the replica that raises it.
             pub fn is_of_cluster(self) -> bool {
                 match self { $(Self::$alarm => Subject::$subject == Subject::Cluster),* }
             }
@@ -42,91 +42,91 @@ macro_rules! alarms {
 }
 
 alarms! {
-    /// The disk below the data folder is nearly full.
+    /// The disk that holds the data directory is nearly full.
     DiskLow = "disk-low", Replica;
-    /// Syncs of the log take too long.
+    /// WAL syncs take too long.
     DiskSlow = "disk-slow", Replica;
-    /// Writes are refused, cluster-wide: a majority has no room.
+    /// The cluster rejects writes because no majority of the voters has enough disk space.
     ReadOnly = "read-only", Cluster;
-    /// The object store does not answer this replica.
+    /// This replica cannot reach the object store.
     ObjectStore = "object-store", Replica;
-    /// It is not known which cluster the objects in the store belong to.
+    /// The cluster that owns the objects in the object store is unknown.
     StoreUnclaimed = "object-store-unclaimed", Cluster;
     /// The object store belongs to another cluster.
     StoreForeign = "object-store-foreign", Cluster;
-    /// The cluster's files are not in the object store that this replica was given.
+    /// The cluster's files are not in the object store that is configured on this replica.
     StoreElsewhere = "object-store-elsewhere", Replica;
     /// Files of live segments are missing from the object store, or truncated.
     FilesMissing = "files-missing", Cluster;
-    /// The backup lacks writes that are no longer recent.
+    /// The backup lags too far behind the cluster's writes.
     BackupBehind = "backup-behind", Cluster;
-    /// This replica belongs to no cluster, and its backup target has the backup of one or cannot be listed.
+    /// This replica is in no cluster, and its backup target contains a backup or cannot be listed.
     BackupFound = "backup-found", Replica;
-    /// This replica could not continue the cluster's backup as the leader.
+    /// This replica would be unable to continue the backup if it became the leader.
     BackupTarget = "backup-target", Replica;
-    /// The target also has the backup of a cluster that this one does not replace.
+    /// The backup target also contains the backup of an unrelated cluster.
     BackupForeign = "backup-foreign", Cluster;
     /// The last test restore failed.
     BackupUnverified = "backup-unverified", Cluster;
-    /// Too few data nodes take work.
+    /// Too few data nodes accept work.
     FewDataNodes = "few-data-nodes", Cluster;
-    /// Data nodes are much slower than others, or than before.
+    /// Some data nodes are much slower than the others, or than they used to be.
     SlowDataNodes = "slow-data-nodes", Cluster;
-    /// Most data nodes write much slower to the object store than before.
+    /// Most data nodes write to the object store much more slowly than they used to.
     SlowObjectStore = "object-store-slow", Cluster;
-    /// The replicas' clocks differ, or jumped.
+    /// The replicas' clocks disagree or have jumped.
     Clock = "clock", Cluster;
-    /// A certificate ends soon or has ended, or new ones cannot be used.
+    /// A certificate expires soon or has expired, or a new certificate cannot be used.
     Certificate = "certificate", Replica;
-    /// The members know this replica by other addresses than its own.
+    /// This replica's addresses differ from those in the member list.
     AddressChanged = "address-changed", Replica;
     /// This replica cannot send requests to the leader, or a member's address or certificate is wrong.
     PeerUnreachable = "peer-unreachable", Replica;
     /// The round trip to a voter is too long for the election timeout.
     NetworkSlow = "network-slow", Replica;
-    /// Settings that were reloaded are wrong.
+    /// The reloaded settings are invalid.
     Settings = "settings", Replica;
     /// The replicas have different values for a setting that should be equal.
     SettingsDiffer = "settings-differ", Cluster;
-    /// This cluster is to be the DataCoord of a Milvus, and something is in the way.
+    /// This cluster is configured as Milvus's DataCoord, but cannot take that role.
     Milvus = "milvus", Cluster;
-    /// None of Milvus's data nodes can take a channel.
+    /// A channel cannot be assigned to any of Milvus's data nodes.
     ChannelStuck = "channel-stuck", Cluster;
-    /// One of Milvus's data nodes has a channel, and reports no time ticks for it.
+    /// A Milvus data node reports no time ticks for a channel that it is assigned.
     NoTimeTicks = "no-time-ticks", Cluster;
-    /// Milvus's index nodes do not build an index.
+    /// An index build makes no progress on Milvus's index nodes.
     IndexStuck = "index-stuck", Cluster;
-    /// A background task panicked not long ago.
+    /// A background task panicked recently.
     Task = "task", Replica;
 }
 
-/// The alarms that are on, each with its text.
+/// The active alarms, each with its message.
 #[derive(Debug, Default)]
 pub struct Alarms(Mutex<BTreeMap<Alarm, String>>);
 
 impl Alarms {
-    /// Switches an alarm on with a text, or off. Each of these changes is logged once.
+    /// Raises an alarm with a message, or clears it if `text` is `None`. Each transition is logged once.
     pub fn set(&self, alarm: Alarm, text: Option<String>) {
-        let mut on = self.0.lock();
+        let mut active = self.0.lock();
         match text {
             Some(text) => {
-                if !on.contains_key(&alarm) {
+                if !active.contains_key(&alarm) {
                     tracing::warn!("{}: {text}", alarm.name());
                 }
-                on.insert(alarm, text);
+                active.insert(alarm, text);
             }
             None => {
-                if on.remove(&alarm).is_some() {
+                if active.remove(&alarm).is_some() {
                     tracing::info!("alarm {} cleared", alarm.name());
                 }
             }
         }
     }
 
-    /// The alarms that are on, with their texts.
+    /// Returns the active alarms with their messages.
     pub fn on(&self) -> Vec<(Alarm, String)> {
-        let on = self.0.lock();
-        on.iter()
+        let map = self.0.lock();
+        map.iter()
             .map(|(alarm, text)| (*alarm, text.clone()))
             .collect()
     }

@@ -17,10 +17,9 @@ use tokio::sync::Notify;
 
 use crate::admin::Admin;
 
-/// Shortest request token: long enough that two callers never pick the same.
+/// The minimum length of a request token, so that two clients never pick the same one.
 const TOKEN_BYTES_MIN: usize = 16;
-/// Keys in a page, unless the request says how many.
-const PAGE: u32 = 1000;
+const PAGE_DEFAULT: u32 = 1000;
 const PAGE_MAX: u32 = 10_000;
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -50,7 +49,7 @@ impl Admin {
     /// Sets a key.
     ///
     /// # Errors
-    /// A bad key or value, too many annotations, or this replica does not lead.
+    /// The key or value is invalid, there are too many annotations, or this replica is not the leader.
     pub async fn put(&self, request: PutRequest) -> Result<PutResponse> {
         let epoch = self.node.epoch()?;
         check_token(&request.token)?;
@@ -67,10 +66,10 @@ impl Admin {
         })
     }
 
-    /// A key, linearizable.
+    /// Reads a key with the given consistency.
     ///
     /// # Errors
-    /// This replica does not lead.
+    /// The read needs the leader, and this replica is not the leader.
     pub async fn get(&self, request: GetRequest, consistency: Consistency) -> Result<GetResponse> {
         let state = self.node.read(consistency).await?;
         Ok(GetResponse {
@@ -78,16 +77,16 @@ impl Admin {
         })
     }
 
-    /// Sets or deletes a key if it is as expected.
+    /// Sets or deletes a key if it has the expected revision or value.
     ///
     /// # Errors
-    /// A bad key or value, nothing expected, or this replica does not lead.
+    /// The key or value is invalid, the request has no condition, or this replica is not the leader.
     pub async fn compare_and_set(
         &self,
         request: CompareAndSetRequest,
     ) -> Result<CompareAndSetResponse> {
         use compare_and_set_annotation::Expected as Stored;
-        use compare_and_set_request::Expected as Asked;
+        use compare_and_set_request::Expected as Requested;
         let epoch = self.node.epoch()?;
         check_token(&request.token)?;
         let reply = epoch
@@ -95,8 +94,8 @@ impl Admin {
                 pb::CompareAndSetAnnotation {
                     key: request.key,
                     expected: request.expected.map(|expected| match expected {
-                        Asked::Revision(revision) => Stored::Revision(revision),
-                        Asked::Value(value) => Stored::Value(value.to_vec().into()),
+                        Requested::Revision(revision) => Stored::Revision(revision),
+                        Requested::Value(value) => Stored::Value(value.to_vec().into()),
                     }),
                     new_value: request.new_value.map(|value| value.to_vec().into()),
                     token: request.token.to_vec().into(),
@@ -110,25 +109,25 @@ impl Admin {
         })
     }
 
-    /// Keys with a prefix, by key, a page at a time. A page that gets too long ends earlier.
+    /// Lists one page of the keys with a prefix, in key order. The page ends early at the response size limit.
     ///
     /// # Errors
-    /// This replica does not lead.
+    /// The read needs the leader, and this replica is not the leader.
     pub async fn list(
         &self,
         request: ListRequest,
         consistency: Consistency,
     ) -> Result<ListResponse> {
         let limit = match request.limit {
-            0 => PAGE,
+            0 => PAGE_DEFAULT,
             limit => limit.min(PAGE_MAX),
         } as usize;
         let state = self.node.read(consistency).await?;
-        let mut room = ResponseBudget::of_part("");
+        let mut budget = ResponseBudget::of_part("");
         let mut response = ListResponse::default();
         for row in state.annotations(&request.prefix, &request.after) {
             let annotation = to_annotation(row);
-            if response.annotations.len() == limit || !room.fits(&annotation) {
+            if response.annotations.len() == limit || !budget.fits(&annotation) {
                 response.more = true;
                 break;
             }

@@ -15,12 +15,11 @@ use quorate_rpc::proto::quorate::admin::{self, ListAuditRequest, ListAuditRespon
 
 use crate::admin::Admin;
 
-/// Entries in a page, unless the request says how many.
-const PAGE: u64 = 100;
-/// Most entries in one answer.
+const PAGE_DEFAULT: u64 = 100;
+/// The maximum number of audit entries in one response.
 pub const ACTIONS_PAGE_MAX: u64 = 1000;
 
-/// Shortens a text to what the trail accepts, on one line.
+/// Truncates text to the audit trail's size limit and replaces control characters with `?`.
 pub fn trail_text(text: &str) -> String {
     let text = &text[..text.floor_char_boundary(ACTION_TEXT_BYTES_MAX)];
     let plain = |letter: char| if letter.is_control() { '?' } else { letter };
@@ -28,10 +27,10 @@ pub fn trail_text(text: &str) -> String {
 }
 
 impl Admin {
-    /// Records an action before it is carried out. Returns its number in the trail.
+    /// Records an action before it is executed. Returns its number in the audit trail.
     ///
     /// # Errors
-    /// This replica does not lead, has no quorum, or some replicas do not know the trail yet.
+    /// This replica is not the leader or has no quorum, or some replicas do not support the audit trail yet.
     pub async fn record_audit(&self, who: &str, what: &str) -> Result<u64> {
         let record = pb::RecordAction {
             who: trail_text(who),
@@ -45,10 +44,10 @@ impl Admin {
         Ok(u64::try_from(reply.id).unwrap_or_default())
     }
 
-    /// Records how an action ended.
+    /// Records the outcome of an action.
     ///
     /// # Errors
-    /// This replica does not lead, or has no quorum.
+    /// This replica is not the leader, or has no quorum.
     pub async fn record_end(&self, number: u64, outcome: &str) -> Result<()> {
         let end = pb::EndAction {
             number,
@@ -61,17 +60,17 @@ impl Admin {
             .map(drop)
     }
 
-    /// What operators did, the newest first, a page at a time.
+    /// Lists one page of operator actions, newest first.
     ///
     /// # Errors
-    /// This replica does not lead, or its disk failed.
+    /// The read needs the leader and this replica is not the leader, or its disk failed.
     pub async fn list_audit(
         &self,
         request: ListAuditRequest,
         consistency: Consistency,
     ) -> Result<ListAuditResponse> {
         let limit = match request.limit {
-            0 => PAGE,
+            0 => PAGE_DEFAULT,
             limit => u64::from(limit).min(ACTIONS_PAGE_MAX),
         };
         let (kept, times) = {
@@ -118,10 +117,7 @@ impl Admin {
         })
     }
 
-    /// Entries of the trail by their numbers, in order, as they are applied here.
-    ///
-    /// # Errors
-    /// The disk failed.
+    /// Reads a range of audit entries from this replica's store, oldest first.
     fn actions(&self, numbers: Range<u64>) -> Result<Vec<admin::Action>> {
         let store = self.node.consensus().store();
         let read = store.with_view(|view| read_actions(view, numbers));
@@ -129,10 +125,7 @@ impl Admin {
             .map_err(|error| ApiError::Internal(format!("the audit trail cannot be read: {error}")))
     }
 
-    /// The entries with these numbers, as far as they are kept.
-    ///
-    /// # Errors
-    /// The disk failed.
+    /// Reads the retained audit entries from the lowest to the highest of `numbers`, keyed by number.
     pub(crate) fn actions_by_number(
         &self,
         numbers: &[u64],
@@ -146,7 +139,7 @@ impl Admin {
     }
 }
 
-/// The entries with these numbers, each with its outcome.
+/// Reads a range of audit entries, and joins each with the row that holds its outcome.
 fn read_actions(view: &dyn ReadView, numbers: Range<u64>) -> std::io::Result<Vec<admin::Action>> {
     let mut actions: Vec<admin::Action> = Vec::new();
     let mut failed = None;

@@ -17,11 +17,11 @@ use quorate_rpc::proto::quorate::admin::{
 
 use crate::admin::Admin;
 
-/// The first comparison of a new leader comes after this time at the latest, in case leaders change often.
-const FIRST: Duration = Duration::from_secs(600);
-/// How long hashing may take before the next round is due all the same.
+/// The longest delay before a new leader's first check, so that checks run even if leaders change often.
+const FIRST_CHECK_DELAY: Duration = Duration::from_secs(600);
+/// How long a periodic check waits for the hashes before the next one is scheduled anyway.
 const HASH_TIMEOUT: Duration = Duration::from_secs(3600);
-/// How long a check may take.
+/// The default timeout of `GetCheck`.
 const CHECK_TIMEOUT_MS: u32 = 30_000;
 
 fn table_hash(table: &quorate_raft_store::TableHash) -> TableHash {
@@ -33,16 +33,16 @@ fn table_hash(table: &quorate_raft_store::TableHash) -> TableHash {
 }
 
 impl Admin {
-    /// Puts a marker into the log at which every replica hashes its whole state.
+    /// Appends a check marker to the log. Every replica hashes its whole state when it applies the marker.
     ///
     /// # Errors
-    /// This replica does not lead, or has no quorum.
+    /// This replica is not the leader, or has no quorum.
     pub async fn mark_check(&self, _: MarkCheckRequest) -> Result<MarkCheckResponse> {
         let index = self.propose_check(pb::MarkCheck::default()).await?;
         Ok(MarkCheckResponse { index })
     }
 
-    /// Proposes such a marker, which says how to hash, and returns its index.
+    /// Proposes a check marker and returns its log index.
     async fn propose_check(&self, marker: pb::MarkCheck) -> Result<u64> {
         let epoch = self.node.epoch()?;
         let command = Command::MarkCheck(marker);
@@ -51,10 +51,11 @@ impl Admin {
         Ok(self.node.consensus().propose(entry, timeout).await?.index)
     }
 
-    /// This replica's hashes at a marked index.
+    /// Returns the hashes that this replica computed at a check marker.
     ///
     /// # Errors
-    /// They do not come in time: the index was not marked, or this replica is behind. Or the check gave way to later ones.
+    /// The request times out because the index has no marker or this replica is behind, the check was skipped in favor
+    /// of later ones, or the state is unreadable.
     pub async fn get_check(&self, request: GetCheckRequest) -> Result<GetCheckResponse> {
         let timeout_ms = match request.timeout_ms {
             0 => CHECK_TIMEOUT_MS,
@@ -89,10 +90,10 @@ impl Admin {
     }
 }
 
-/// Marks an entry at each interval until the epoch ends.
+/// Starts a consistency check at every interval until the epoch ends.
 pub(crate) async fn run(admin: Arc<Admin>, epoch: Arc<Epoch>) {
     let interval = admin.settings.load().check_interval;
-    let mut pause = interval.min(FIRST);
+    let mut pause = interval.min(FIRST_CHECK_DELAY);
     loop {
         let round = async {
             tokio::time::sleep(pause).await;

@@ -12,10 +12,10 @@ use quorate_rpc::proto::quorate::admin::{
 use crate::admin::Admin;
 
 impl Admin {
-    /// Counts the latest jump of the clocks as time that has passed.
+    /// Counts the latest clock jump as elapsed time.
     ///
     /// # Errors
-    /// There is no such jump, or this replica does not lead.
+    /// There is no confirmed jump, or this replica is not the leader.
     pub async fn count_clock_jump(
         &self,
         _: CountClockJumpRequest,
@@ -31,7 +31,7 @@ impl Admin {
                     problem.into(),
                 ));
             }
-            // It was counted already.
+            // The jump has already been counted.
             (0, counted_ms) => {
                 return Ok(CountClockJumpResponse {
                     jump_ms: counted_ms,
@@ -44,10 +44,10 @@ impl Admin {
         Ok(CountClockJumpResponse { jump_ms })
     }
 
-    /// Takes the latest jump of the clocks back: no time has passed.
+    /// Undoes the latest clock jump, so that it does not count as elapsed time.
     ///
     /// # Errors
-    /// They have not jumped, or this replica does not lead.
+    /// The clocks have not jumped, or this replica is not the leader.
     pub async fn take_back_clock_jump(
         &self,
         _: TakeBackClockJumpRequest,

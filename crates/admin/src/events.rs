@@ -12,12 +12,11 @@ use quorate_rpc::proto::quorate::admin::{Event, ListEventsRequest, ListEventsRes
 
 use crate::admin::Admin;
 
-/// Events in a page, unless the request says how many.
-const PAGE: usize = 100;
-/// Most events in one answer.
+const PAGE_DEFAULT: usize = 100;
+/// The maximum number of events in one response.
 pub const EVENTS_PAGE_MAX: usize = 1000;
 
-/// The kinds with these names; all if there are none.
+/// Parses the names of event kinds. An empty list selects all kinds.
 fn kinds_of(names: &[String]) -> Result<BTreeSet<EventKind>> {
     if names.is_empty() {
         return Ok(EventKind::ALL.into());
@@ -35,7 +34,7 @@ fn kinds_of(names: &[String]) -> Result<BTreeSet<EventKind>> {
     names.iter().map(kind_of).collect()
 }
 
-/// The numbered events that a request asks for, the newest first.
+/// The events that match a request, with their numbers, newest first.
 fn select(
     state: &State,
     kinds: &BTreeSet<EventKind>,
@@ -55,11 +54,11 @@ fn select(
 }
 
 impl Admin {
-    /// What happened, the newest first, a page at a time. Only `for_operators` it says who did something, and what
-    /// operators did.
+    /// Lists one page of events, newest first. Operator actions and the identity behind each event are included only if
+    /// `for_operators` is set.
     ///
     /// # Errors
-    /// There is no such kind, this replica does not lead, or its disk failed.
+    /// An event kind is unknown, the read needs the leader and this replica is not the leader, or its disk failed.
     pub async fn list_events(
         &self,
         request: ListEventsRequest,
@@ -67,7 +66,7 @@ impl Admin {
         consistency: Consistency,
     ) -> Result<ListEventsResponse> {
         let limit = match request.limit {
-            0 => PAGE,
+            0 => PAGE_DEFAULT,
             limit => EVENTS_PAGE_MAX.min(limit as usize),
         };
         let mut kinds = kinds_of(&request.kinds)?;
@@ -125,7 +124,7 @@ impl Admin {
     }
 }
 
-/// The number in the audit trail of an operator's action.
+/// The audit trail number of an event that records an operator action.
 fn action_of(row: &pb::EventRow) -> Option<u64> {
     let is_action = EventKind::of(row) == Some(EventKind::Action);
     is_action.then(|| u64::try_from(row.id).unwrap_or_default())
@@ -137,7 +136,7 @@ mod tests {
 
     use super::*;
 
-    /// A state with an event of each of these codes, one a second.
+    /// A state with one event for each code, one second apart.
     fn state(codes: &[pb::EventCode]) -> State {
         let mut state = State::new();
         let event = |(number, code): (u64, &pb::EventCode)| {

@@ -7,10 +7,10 @@ use quorate_meta::pb;
 use crate::admin::Admin;
 
 impl Admin {
-    /// Raises the cluster's feature level. The caller knows that every member supports it.
+    /// Raises the cluster's feature level. The caller must have checked that every member supports it.
     ///
     /// # Errors
-    /// This replica does not lead, or has no quorum.
+    /// This replica is not the leader, or has no quorum.
     pub async fn raise_feature_level(&self, level: u32) -> Result<()> {
         if level <= self.node.state().feature_level() {
             return Ok(());
@@ -24,10 +24,10 @@ impl Admin {
         Ok(())
     }
 
-    /// Records the members' names and etcd URLs, also while disks are nearly full.
+    /// Records the members' names and etcd URLs, even while disks are nearly full.
     ///
     /// # Errors
-    /// This replica does not lead, or has no quorum, or the feature level is too low.
+    /// This replica is not the leader or has no quorum, or the feature level is too low.
     pub async fn publish_members(&self, members: pb::MembersRow) -> Result<()> {
         let members = Some(members);
         let command = Command::PublishMembers(pb::PublishMembers { members });
@@ -38,20 +38,20 @@ impl Admin {
             .map(drop)
     }
 
-    /// Records what this leader sees of the replicas. Nothing is proposed if events have told all of it.
+    /// Records the leader's view of the replicas. Nothing is proposed if the view is unchanged.
     ///
     /// # Errors
-    /// This replica does not lead, or has no quorum.
+    /// This replica is not the leader, or has no quorum.
     pub async fn note_replicas(&self, note: pb::NoteReplicas) -> Result<()> {
         let epoch = self.node.epoch()?;
         let command = Command::NoteReplicas(note);
         let stamped = fenced(epoch.term, epoch.clock.stamp(), command);
-        // It is refused as long as not every replica knows events.
+        // The dry run also rejects the command until every replica supports events.
         if matches!(
             self.node.proposer().dry_run(&stamped)?,
             CommandOutcome::Done(_)
         ) {
-            // An alarm may be about full disks.
+            // Essential, because the note may report that the disks are full.
             self.node.proposer().propose_essential(stamped).await?;
         }
         Ok(())

@@ -13,38 +13,38 @@ use quorate_runtime::millis;
 use crate::admin::Admin;
 
 const DAY_MS: u64 = 24 * 3600 * 1000;
-/// How long before something runs out it is told.
+/// How far in advance a deadline is reported.
 const AHEAD_MS: u64 = 30 * DAY_MS;
 
 /// The leader's schedule of backup snapshots.
 pub struct SnapshotSchedule {
-    /// The time between two snapshots.
+    /// The interval between snapshots.
     pub interval: Duration,
-    /// When the newest one was taken, in Unix milliseconds; 0 if the leader knows of none.
+    /// When the newest snapshot was saved, in Unix milliseconds; 0 if the leader knows of none.
     pub saved_ms: u64,
 }
 
-/// When something runs out, as Unix times in milliseconds.
+/// The time at which something expires or fills up, together with the current time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Deadline {
-    /// When it does, or did.
+    /// The deadline, in Unix milliseconds.
     pub at_ms: u64,
-    /// The present time.
+    /// The current time, in Unix milliseconds.
     pub now_ms: u64,
 }
 
 impl Deadline {
-    /// Whether it is near enough to be told.
+    /// Whether the deadline has passed or is near enough to be reported.
     pub fn is_near(self) -> bool {
         self.at_ms <= self.now_ms.saturating_add(AHEAD_MS)
     }
 
-    /// Whether it is over.
+    /// Whether the deadline has passed.
     pub fn is_past(self) -> bool {
         self.at_ms <= self.now_ms
     }
 
-    /// Whole days until then; below 0 once it is over.
+    /// Whole days until the deadline; negative once it has passed.
     pub fn days_left(self) -> i32 {
         let signed = |ms: u64| i64::try_from(ms).unwrap_or(i64::MAX);
         let left = signed(self.at_ms).saturating_sub(signed(self.now_ms));
@@ -52,7 +52,7 @@ impl Deadline {
         days.try_into().unwrap_or(i32::MAX)
     }
 
-    /// The time until then or since then, such as `in 5 days` or `3 h ago`.
+    /// The deadline relative to now, such as `in 5 days` or `3 h ago`.
     pub fn in_words(self) -> String {
         let span = format_duration(self.at_ms.abs_diff(self.now_ms));
         match self.is_past() {
@@ -61,7 +61,7 @@ impl Deadline {
         }
     }
 
-    /// The entry of a list for what runs out then.
+    /// Builds the `ListRunningOut` entry for this deadline.
     pub fn entry(self, kind: &str, node_id: u64, name: String, text: String) -> RunningOut {
         RunningOut {
             kind: kind.to_owned(),
@@ -80,8 +80,8 @@ fn tokens(state: &State, now_ms: u64) -> impl Iterator<Item = RunningOut> {
             at_ms: Ts(row.expires_at).ms(),
             now_ms,
         };
-        let is_told = deadline.is_near() && !deadline.is_past();
-        is_told.then(|| {
+        let is_reported = deadline.is_near() && !deadline.is_past();
+        is_reported.then(|| {
             let text = format!(
                 "the token {:?} expires {}: issue a replacement (`quorate tokens create`)",
                 row.name,
@@ -92,8 +92,8 @@ fn tokens(state: &State, now_ms: u64) -> impl Iterator<Item = RunningOut> {
     })
 }
 
-/// The newest scheduled snapshot, once the one after it should have been saved long ago. `saved_ms` is 0 if the leader
-/// knows of none since it began.
+/// Reports an overdue backup: no snapshot has been saved for two intervals. If the leader knows of no snapshot
+/// (`saved_ms` is 0), the time counts from the start of its leadership, `began_ms`.
 fn backup(
     saved_ms: u64,
     began_ms: Option<u64>,
@@ -119,7 +119,7 @@ fn backup(
     })
 }
 
-/// When the present leader began, by the events.
+/// When the current leader took over, according to the event history.
 fn leader_began_ms(state: &State) -> Option<u64> {
     let began = pb::EventCode::LeaderBegan;
     let mut events = state.events_of(EventKind::Leader).rev();
@@ -128,10 +128,10 @@ fn leader_began_ms(state: &State) -> Option<u64> {
 }
 
 impl Admin {
-    /// What runs out in the cluster as a whole. Only operators are told of tokens.
+    /// Lists the cluster-wide deadlines. Expiring tokens are included only if `for_operators` is set.
     ///
     /// # Errors
-    /// This replica does not lead.
+    /// The read needs the leader, and this replica is not the leader.
     pub async fn running_out(
         &self,
         for_operators: bool,

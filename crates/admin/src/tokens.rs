@@ -17,12 +17,12 @@ use quorate_rpc::proto::quorate::admin::{
 use crate::admin::Admin;
 use crate::audit::trail_text;
 
-/// Longest life of a token.
+/// The maximum lifetime of a token.
 pub const TOKEN_SECONDS_MAX: u64 = 10 * 366 * 24 * 3600;
-/// Prefix by which people and secret scanners recognise a token.
+/// Lets people and secret scanners recognize a token.
 const PREFIX: &str = "quorate_";
 
-fn listed(state: &State, row: &pb::AccessTokenRow, now: Ts, times: &WallTimes) -> Token {
+fn to_token(state: &State, row: &pb::AccessTokenRow, now: Ts, times: &WallTimes) -> Token {
     let created_at = times.at(Ts(row.created_at));
     Token {
         id: row.id,
@@ -38,8 +38,8 @@ fn listed(state: &State, row: &pb::AccessTokenRow, now: Ts, times: &WallTimes) -
     }
 }
 
-/// The token that a request names by its id or its name.
-fn wanted<'a>(state: &'a State, request: &RevokeTokenRequest) -> Result<&'a pb::AccessTokenRow> {
+/// Finds the token that a request specifies by ID or by name.
+fn lookup<'a>(state: &'a State, request: &RevokeTokenRequest) -> Result<&'a pb::AccessTokenRow> {
     let (found, asked) = match (request.id, request.name.as_str()) {
         (0, "") => return Err(ApiError::Invalid("specify a token by ID or name".into())),
         (0, name) => {
@@ -60,11 +60,11 @@ fn wanted<'a>(state: &'a State, request: &RevokeTokenRequest) -> Result<&'a pb::
 }
 
 impl Admin {
-    /// Makes a token for `who`.
+    /// Creates a token and records `who` as its creator.
     ///
     /// # Errors
-    /// The name is taken, the role unknown or not one that can be bound to keys, there are too many tokens, or this
-    /// replica does not lead.
+    /// The name is invalid or taken, the lifetime is out of range, the role is unknown or cannot be restricted to key
+    /// prefixes, there are too many tokens, or this replica is not the leader.
     pub async fn create_token(
         &self,
         who: &str,
@@ -120,28 +120,28 @@ impl Admin {
         })
     }
 
-    /// Forgets a token, so that nobody can use it any more.
+    /// Deletes a token, so that clients can no longer authenticate with it.
     ///
     /// # Errors
-    /// There is no such token, or this replica does not lead.
+    /// There is no such token, or this replica is not the leader.
     pub async fn revoke_token(&self, request: RevokeTokenRequest) -> Result<RevokeTokenResponse> {
         let epoch = self.node.epoch()?;
         let now = epoch.clock.stamp();
         let token = {
             let state = self.node.read(Linearizable).await?;
             let times = self.node.wall_times(&state, Linearizable)?;
-            listed(&state, wanted(&state, &request)?, now, &times)
+            to_token(&state, lookup(&state, &request)?, now, &times)
         };
         let command = Command::RevokeAccessToken(pb::RevokeAccessToken { id: token.id });
-        // Its client may be the one that has filled the disks.
+        // Essential, because the client with this token may be the one that is filling the disks.
         epoch.propose_unfenced_essential(command).await?;
         Ok(RevokeTokenResponse { token: Some(token) })
     }
 
-    /// Tokens by id, those that have expired included.
+    /// Lists the tokens in ID order, including expired ones.
     ///
     /// # Errors
-    /// This replica does not lead.
+    /// The read needs the leader, and this replica is not the leader.
     pub async fn list_tokens(
         &self,
         _: ListTokensRequest,
@@ -152,7 +152,7 @@ impl Admin {
         let times = self.node.wall_times(&state, consistency)?;
         let tokens = state
             .access_tokens()
-            .map(|row| listed(&state, row, now, &times));
+            .map(|row| to_token(&state, row, now, &times));
         Ok(ListTokensResponse {
             tokens: tokens.collect(),
         })

@@ -16,9 +16,10 @@ use crate::replica::host::Host;
 /// Serializes the membership changes that this replica makes as the leader.
 pub(crate) struct Membership {
     host: Arc<Host>,
-    /// Held during a change.
+    /// Held during a membership change or a leadership transfer.
     changing: Mutex<()>,
-    /// Held while a replica joins and while the feature level rises: it must not rise past what that replica supports.
+    /// Held while a replica joins and while the feature level is raised, so that the level cannot exceed what the
+    /// joining replica supports.
     feature_level: Mutex<()>,
 }
 

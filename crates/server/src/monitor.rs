@@ -1,5 +1,5 @@
-//! Monitoring: this replica's health, alarms, metrics history and doctor, and the tasks that watch its disk, data, peers
-//! and backup.
+//! Monitoring: this replica's health, alarms, metrics history and doctor, and the tasks that watch its disk, data,
+//! peers and backup.
 //!
 //! `steering`, `report` and `state_verdict` only make decisions: which replica may lead, whether writes are accepted,
 //! how healthy this replica is, and which state has diverged. The other modules measure, query peers and act on the
@@ -47,7 +47,7 @@ pub(crate) use report::Condition;
 pub(crate) use space::defragment;
 pub(crate) use tasks::run;
 
-/// What this process has measured, and the locks of its maintenance work.
+/// This process's measurements, and the locks that serialize its maintenance work.
 pub(crate) struct Monitor {
     pub(crate) host: Arc<Host>,
     pub(crate) membership: Arc<Membership>,

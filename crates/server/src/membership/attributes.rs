@@ -17,7 +17,7 @@ use crate::replica::host::Host;
 
 const INTERVAL: Duration = Duration::from_millis(100);
 
-/// What a member reports about itself now; `None` if it is not connected, or runs an earlier release.
+/// The attributes that a member currently reports; `None` if it is disconnected or runs an earlier release.
 fn reported_by(host: &Host, replica: &Replica, member: MemberId) -> Option<peer::MemberAttributes> {
     if member == replica.identity().node_id {
         return Some(host.config().attributes());
@@ -27,7 +27,7 @@ fn reported_by(host: &Host, replica: &Replica, member: MemberId) -> Option<peer:
     peer.hello()?.attributes.clone()
 }
 
-/// A member's name and etcd URL: as it reports them, or else as the log has them.
+/// A member's name and etcd URL. Falls back to the replicated state if the member is not reporting them.
 pub(crate) fn attributes_of(host: &Host, member: MemberId) -> Option<MemberAttributes> {
     let replica = host.replica()?;
     let of = |name, etcd_url| MemberAttributes {
@@ -45,7 +45,7 @@ pub(crate) fn attributes_of(host: &Host, member: MemberId) -> Option<MemberAttri
         .find(|it| it.node_id == member.0)
         .cloned();
     drop(state);
-    // Below feature level 7 the log has none.
+    // Below feature level 7 the state has no attributes, so use the member's last health response.
     logged.or_else(|| {
         let health = replica.health().last_response(member)?;
         let address = Some(&health.etcd_address).filter(|address| !address.is_empty());
@@ -54,7 +54,7 @@ pub(crate) fn attributes_of(host: &Host, member: MemberId) -> Option<MemberAttri
     })
 }
 
-/// Records changed attributes while this replica leads.
+/// Records changed attributes while this replica is the leader.
 pub(crate) async fn publish(members: &Membership, replica: &Replica) -> Infallible {
     loop {
         if replica.node().is_leading()

@@ -24,14 +24,12 @@ use super::changes::check_reachable;
 use super::existing_backup;
 use crate::replica::host::Host;
 
-/// Deadline of a call to one member.
-const CALL_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long a member may take to join: it makes its databases, and answers nothing while its disk
-/// stalls.
+const RPC_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a member may take to join. It creates its databases, and does not respond while its disk stalls.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(20);
-/// Pause between two attempts to join.
 const JOIN_PAUSE: Duration = Duration::from_millis(200);
-/// A starting replica opens its peer port after its client port, for which scripts wait, and gets this long to do so.
+/// How long to retry an unreachable member. A starting replica opens its peer port after the client port, which is the
+/// one that scripts wait for.
 const START_TIME: Duration = Duration::from_secs(2);
 /// How long the first election may take.
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(10);
@@ -45,7 +43,7 @@ pub(crate) async fn init(host: &Arc<Host>, mut members: Vec<Replica>) -> Result<
             ..Default::default()
         });
     }
-    // The same members give the same node ids, whatever their order.
+    // Sort, so that the node IDs do not depend on the order of the members in the request.
     members.sort_by(|a, b| a.peer_address.cmp(&b.peer_address));
     let own = check(&members, &own_peer)?;
     if host.is_formed() {
@@ -55,19 +53,19 @@ pub(crate) async fn init(host: &Arc<Host>, mut members: Vec<Replica>) -> Result<
         )));
     }
     let known_id = host.identity().map(|own| own.cluster_id);
-    let level = greet(host, &members, own, known_id.is_none()).await?;
+    let level = probe_members(host, &members, own, known_id.is_none()).await?;
     if known_id.is_none()
         && let Some(found) = existing_backup::obstacle(host.config()).await
     {
         return Err(Status::failed_precondition(found));
     }
-    refuse_foreign_store(host, known_id.as_deref()).await?;
+    reject_foreign_store(host, known_id.as_deref()).await?;
     let cluster_id = match host.identity() {
         Some(identity) => identity.cluster_id,
         None => format!("{:032x}", rand::random::<u128>()),
     };
     let node_id = |at: usize| MemberId(at as u64 + 1);
-    // This replica joins first, so that a retry after a crash names the same cluster.
+    // This replica joins first, so that a retry after a crash uses the same cluster ID.
     let joining = |at: usize| JoinRequest {
         cluster_id: cluster_id.clone(),
         node_id: node_id(at).0,
@@ -105,16 +103,16 @@ pub(crate) async fn init(host: &Arc<Host>, mut members: Vec<Replica>) -> Result<
     Ok(cluster_id)
 }
 
-/// A second cluster in one object store would write over the first one's files: both give the same
-/// ids. A store that does not answer is looked at again by the leader.
-async fn refuse_foreign_store(host: &Host, own: Option<&str>) -> Result<(), Status> {
+/// Fails if the object store belongs to another cluster: both would allocate the same IDs and overwrite each other's
+/// files. If the store does not respond, the leader checks it later.
+async fn reject_foreign_store(host: &Host, own: Option<&str>) -> Result<(), Status> {
     let config = &host.config().object_store;
     if config.url.is_empty() {
         return Ok(());
     }
     let objects = StoredObjects::open(config)
         .map_err(|error| Status::failed_precondition(error.to_string()))?;
-    match tokio::time::timeout(CALL_TIMEOUT, objects.owner()).await {
+    match tokio::time::timeout(RPC_TIMEOUT, objects.owner()).await {
         Ok(Ok(Some(marker))) if own != Some(marker.cluster_id.as_str()) => {
             let owner = marker.cluster_id;
             Err(Status::failed_precondition(format!(
@@ -132,7 +130,7 @@ async fn refuse_foreign_store(host: &Host, own: Option<&str>) -> Result<(), Stat
     }
 }
 
-/// Checks the members. Returns the position of this replica among them.
+/// Validates the members' addresses. Returns this replica's position in the list.
 fn check(members: &[Replica], own_peer: &str) -> Result<usize, Status> {
     for (at, member) in members.iter().enumerate() {
         for address in [&member.peer_address, &member.client_address] {
@@ -162,9 +160,9 @@ fn check(members: &[Replica], own_peer: &str) -> Result<usize, Status> {
         })
 }
 
-/// Makes sure that all members answer and are free, before any is changed. Returns the feature level they share.
-/// If this is the `first_attempt`, each also lists its backup target, which this replica may lack.
-async fn greet(
+/// Checks that all other members respond and are in no cluster. Returns the highest feature level that all support. On
+/// the `first_attempt`, each also checks its own backup target for an existing backup.
+async fn probe_members(
     host: &Host,
     members: &[Replica],
     own: usize,
@@ -177,15 +175,14 @@ async fn greet(
                 route: None,
                 forms_cluster: first_attempt,
             };
-            match peer::hello_with(request, &member.peer_address, host.options(), CALL_TIMEOUT)
-                .await
+            match peer::hello_with(request, &member.peer_address, host.options(), RPC_TIMEOUT).await
             {
                 Err(status)
                     if status.code() == Code::Unavailable && began.elapsed() < START_TIME =>
                 {
                     tokio::time::sleep(JOIN_PAUSE).await;
                 }
-                hello => break hello.map_err(|status| at_member(&member.peer_address, &status))?,
+                hello => break hello.map_err(|status| with_addr(&member.peer_address, &status))?,
             }
         };
         if !hello.cluster_id.is_empty() {
@@ -196,34 +193,34 @@ async fn greet(
         }
         if !hello.backup_obstacle.is_empty() {
             let status = Status::failed_precondition(hello.backup_obstacle);
-            return Err(at_member(&member.peer_address, &status));
+            return Err(with_addr(&member.peer_address, &status));
         }
         level = level.min(hello.feature_level);
     }
     Ok(level)
 }
 
-/// Makes a member join; asking it again with the same ids does no harm.
+/// Sends `Join` to a member, with retries. The request is idempotent.
 async fn join(host: &Host, address: &str, request: &JoinRequest) -> Result<(), Status> {
     let deadline = Instant::now() + JOIN_TIMEOUT;
     loop {
-        let joined = peer::join(address, request.clone(), host.options(), CALL_TIMEOUT);
+        let joined = peer::join(address, request.clone(), host.options(), RPC_TIMEOUT);
         let Err(status) = joined.await else {
             return Ok(());
         };
-        let is_refusal = matches!(
+        let is_rejected = matches!(
             status.code(),
             Code::FailedPrecondition | Code::InvalidArgument
         );
-        if is_refusal || Instant::now() >= deadline {
-            return Err(at_member(address, &status));
+        if is_rejected || Instant::now() >= deadline {
+            return Err(with_addr(address, &status));
         }
         tracing::info!(member = address, %status, "member has not joined yet; retrying");
         tokio::time::sleep(JOIN_PAUSE).await;
     }
 }
 
-fn at_member(address: &str, status: &Status) -> Status {
+fn with_addr(address: &str, status: &Status) -> Status {
     Status::new(
         status.code(),
         format!("member at {address}: {}", status.message()),

@@ -25,66 +25,65 @@ use super::Membership;
 use crate::replica::Replica;
 use crate::replica::host::Host;
 
-/// Deadline of a call to the replica that joins.
-const CALL_TIMEOUT: Duration = Duration::from_secs(5);
+/// The timeout of a request to another replica.
+const RPC_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a change may take to be committed.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long a promotion waits for a learner to catch up with the log's end as it was at the call.
+/// How long to wait for a member to catch up with the current end of the log.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(3);
-/// How long a member that is up may take to answer.
+/// How long a member has to respond before it counts as down.
 const UP_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long a successor may take to lead.
+/// How long the successor may take to become the leader.
 const HANDOVER_TIMEOUT: Duration = Duration::from_secs(3);
-/// How long the leader's loops may take to end before it hands over.
+/// How long the leader waits for its loops to exit before it transfers leadership.
 const QUIET_TIMEOUT: Duration = Duration::from_secs(2);
-/// Time between two checks of a condition.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 type GrpcResult<T> = Result<T, Status>;
 
-fn refused(reason: impl Into<String>) -> Status {
+fn rejected(reason: impl Into<String>) -> Status {
     Status::failed_precondition(reason)
 }
 
-/// Fails while another change is in progress: waiting would only hide that somebody else is at work.
-fn alone(members: &Membership) -> GrpcResult<MutexGuard<'_, ()>> {
+/// Fails instead of waiting, so that an operator notices a concurrent change.
+fn lock_changes(members: &Membership) -> GrpcResult<MutexGuard<'_, ()>> {
     members
         .changing
         .try_lock()
-        .map_err(|_| refused("a membership change is already in progress; wait for it to finish"))
+        .map_err(|_| rejected("a membership change is already in progress; wait for it to finish"))
 }
 
-/// The members, unless a change of them is in progress.
+/// Returns the membership, or fails if a change is in progress.
 fn settled(consensus: &Consensus) -> GrpcResult<MembershipView> {
-    unchanging(consensus.membership_view())
+    require_settled(consensus.membership_view())
 }
 
-fn told(error: ConsensusError) -> Status {
+fn to_status(error: ConsensusError) -> Status {
     ApiError::from(error).to_grpc()
 }
 
-fn unchanging(group: Result<MembershipView, ConsensusError>) -> GrpcResult<MembershipView> {
-    let group = group.map_err(told)?;
+fn require_settled(group: Result<MembershipView, ConsensusError>) -> GrpcResult<MembershipView> {
+    let group = group.map_err(to_status)?;
     if group.changing {
-        return Err(refused(
+        return Err(rejected(
             "a membership change is already in progress; wait for it to finish",
         ));
     }
     Ok(group)
 }
 
-/// Waits a moment until the members fulfil a condition. Only members that answer from now on count as up: one that has
-/// just died would still count otherwise, and the cluster would lose its quorum when another member is removed.
-async fn hold(
+/// Waits up to `UP_TIMEOUT` for the membership to satisfy `condition`. Only members that respond from now on count as
+/// up. Otherwise one that has just crashed would count, and removing another could cost the cluster its quorum.
+async fn wait_until(
     consensus: &Consensus,
     condition: impl Fn(&MembershipView) -> Result<(), String>,
 ) -> GrpcResult<()> {
     let began = Instant::now();
     let deadline = began + UP_TIMEOUT;
     loop {
-        match condition(&unchanging(consensus.membership_view_since(began))?) {
+        match condition(&require_settled(consensus.membership_view_since(began))?) {
             Ok(()) => return Ok(()),
-            Err(reason) if Instant::now() >= deadline => return Err(refused(reason)),
+            Err(reason) if Instant::now() >= deadline => return Err(rejected(reason)),
             Err(_) => tokio::time::sleep(POLL_INTERVAL).await,
         }
     }
@@ -92,17 +91,17 @@ async fn hold(
 
 async fn change(consensus: &Consensus, change: MembershipChange) -> GrpcResult<()> {
     let changed = consensus.change_members(change, CHANGE_TIMEOUT).await;
-    changed.map_err(not_changed)
+    changed.map_err(change_error)
 }
 
-fn not_changed(error: ConsensusError) -> Status {
+fn change_error(error: ConsensusError) -> Status {
     match error {
-        ConsensusError::Refused(reason) => refused(reason),
-        other => told(other),
+        ConsensusError::Refused(reason) => rejected(reason),
+        other => to_status(other),
     }
 }
 
-/// One replica alone gets along with an address that others can't connect to; several don't.
+/// Rejects a wildcard address: other replicas cannot connect to it, so it works only in a single-member cluster.
 pub(crate) fn check_reachable(address: &str) -> Result<(), Status> {
     if quorate_rpc::channel::is_wildcard(address) {
         return Err(Status::invalid_argument(format!(
@@ -113,8 +112,8 @@ pub(crate) fn check_reachable(address: &str) -> Result<(), Status> {
     Ok(())
 }
 
-/// The leader's coordinator and the members, locked for a change that puts a member at these addresses.
-fn for_member_at<'a>(
+/// Validates a member's addresses, checks that this replica is the leader, and takes the membership lock.
+fn begin_change<'a>(
     members: &'a Membership,
     [peer, client]: [&str; 2],
 ) -> GrpcResult<(&'a Replica, MutexGuard<'a, ()>, MembershipView)> {
@@ -124,19 +123,19 @@ fn for_member_at<'a>(
     check_reachable(peer)?;
     let replica = members.host.member()?;
     replica.node().epoch().map_err(|error| error.to_grpc())?;
-    let alone = alone(members)?;
+    let guard = lock_changes(members)?;
     let group = settled(replica.consensus())?;
-    Ok((replica, alone, group))
+    Ok((replica, guard, group))
 }
 
-/// Adds a replica that waits with an empty folder to the cluster. Repeating it is fine: an existing member is only
-/// promoted, if the request says so.
+/// Adds a replica with an empty data directory to the cluster. The request is idempotent: an existing member is only
+/// promoted, if the request asks for that.
 pub(crate) async fn add(
     members: &Membership,
     request: AddMemberRequest,
 ) -> GrpcResult<AddMemberResponse> {
     let addresses = [&*request.peer_address, &*request.client_address];
-    let (replica, _alone, group) = for_member_at(members, addresses)?;
+    let (replica, _guard, group) = begin_change(members, addresses)?;
     let consensus = replica.consensus();
     for member in group.members.values() {
         check_reachable(&member.peer_addr)?;
@@ -147,7 +146,7 @@ pub(crate) async fn add(
         .find(|(_, member)| member.peer_addr == request.peer_address);
     let node = match known {
         Some((node, member)) if member.client_addr == request.client_address => {
-            is_still_there(&members.host, *node, &member.peer_addr).await?;
+            verify_same_node(&members.host, *node, &member.peer_addr).await?;
             *node
         }
         Some((node, member)) => {
@@ -159,7 +158,7 @@ pub(crate) async fn add(
         None => {
             // Held so that the feature level does not rise past what the new member supports.
             let _level = members.feature_level.lock().await;
-            let node = enlist(&members.host, replica, &group, &request).await?;
+            let node = assign_identity(&members.host, replica, &group, &request).await?;
             let member = Member {
                 peer_addr: request.peer_address.clone(),
                 client_addr: request.client_address.clone(),
@@ -173,7 +172,7 @@ pub(crate) async fn add(
     if request.promote && !voter {
         voter = match grant_vote(consensus, node).await {
             Ok(()) => true,
-            // It is a member; the caller asks again for its vote.
+            // The replica stays a learner, and the client retries the promotion.
             Err(status) if status.code() == tonic::Code::FailedPrecondition => false,
             Err(status) => return Err(status),
         };
@@ -184,41 +183,41 @@ pub(crate) async fn add(
     })
 }
 
-/// Gives a waiting replica its identity. Returns its id in the cluster.
-async fn enlist(
+/// Gives a joining replica its cluster ID and node ID. Returns the node ID.
+async fn assign_identity(
     host: &Host,
     replica: &Replica,
     group: &MembershipView,
     request: &AddMemberRequest,
 ) -> GrpcResult<MemberId> {
     let address = &request.peer_address;
-    let at_replica = |status: Status| at_replica(address, &status);
-    let hello = peer::hello(address, host.options(), CALL_TIMEOUT)
+    let peer_error = |status: Status| peer_error(address, &status);
+    let hello = peer::hello(address, host.options(), RPC_TIMEOUT)
         .await
-        .map_err(at_replica)?;
+        .map_err(peer_error)?;
     if !hello.cluster_id.is_empty() {
-        return Err(refused(format!(
+        return Err(rejected(format!(
             "the replica at {address} is already node {} of cluster {}; a new member must start with an empty data \
              directory",
             hello.node_id, hello.cluster_id
         )));
     }
     if hello.client_address != request.client_address {
-        return Err(refused(format!(
+        return Err(rejected(format!(
             "the replica at {address} advertises client address {}, not {}; check quorate.advertise.client",
             hello.client_address, request.client_address
         )));
     }
     let level = replica.node().state().feature_level();
     if hello.feature_level < level {
-        return Err(refused(format!(
+        return Err(rejected(format!(
             "the replica at {address} supports feature levels up to {}, but the cluster is at {level}; upgrade that \
              replica",
             hello.feature_level
         )));
     }
-    // Ids of the log are given out once, so no two members ever have the same. A replica that got
-    // its id from an attempt that ended early keeps it; `join` refuses when that was another cluster.
+    // IDs are allocated through the log and never reused. A replica that got its ID from an interrupted attempt keeps
+    // it; `join` fails if that attempt was for another cluster.
     let node = match hello.node_id {
         0 => {
             let first = replica
@@ -232,7 +231,7 @@ async fn enlist(
             MemberId(first.map_err(|_| Status::internal("the allocated node ID is negative"))?)
         }
         node if group.members.contains_key(&MemberId(node)) => {
-            return Err(refused(format!(
+            return Err(rejected(format!(
                 "the replica at {address} is node {node}, which is a member at another address"
             )));
         }
@@ -247,21 +246,21 @@ async fn enlist(
         node_id: node.0,
         feature_level: 0,
     };
-    peer::join(address, request, host.options(), CALL_TIMEOUT)
+    peer::join(address, request, host.options(), RPC_TIMEOUT)
         .await
-        .map_err(at_replica)?;
+        .map_err(peer_error)?;
     Ok(node)
 }
 
-/// Raises the feature level to the highest one that all members support, if `supported` knows this of each of the
-/// others.
+/// Raises the feature level to the highest that all members support. Does nothing if `supported` returns `None` for any
+/// other member.
 pub(crate) async fn raise_feature_level(
     members: &Membership,
     supported: impl Fn(MemberId) -> Option<u32>,
 ) -> GrpcResult<()> {
     let replica = members.host.member()?;
-    let _alone = members.feature_level.lock().await;
-    let group = replica.consensus().membership_view().map_err(told)?;
+    let _level = members.feature_level.lock().await;
+    let group = replica.consensus().membership_view().map_err(to_status)?;
     let own = replica.consensus().node_id();
     let mut others = group.members.keys().filter(|id| **id != own);
     let level = others.try_fold(feature::SUPPORTED, |level, id| {
@@ -276,14 +275,14 @@ pub(crate) async fn raise_feature_level(
     }
 }
 
-/// Gives a learner its vote once it has caught up.
+/// Promotes a learner to voter once it has caught up.
 pub(crate) async fn promote(
     members: &Membership,
     request: PromoteMemberRequest,
 ) -> GrpcResult<PromoteMemberResponse> {
     let replica = members.host.member()?;
     replica.node().epoch().map_err(|error| error.to_grpc())?;
-    let _alone = alone(members)?;
+    let _guard = lock_changes(members)?;
     grant_vote(replica.consensus(), MemberId(request.node_id)).await?;
     Ok(PromoteMemberResponse {})
 }
@@ -300,20 +299,19 @@ async fn grant_vote(consensus: &Consensus, node: MemberId) -> GrpcResult<()> {
         .wait_caught_up(node, CATCH_UP_TIMEOUT)
         .await
         .map_err(|progress| {
-            refused(format!(
+            rejected(format!(
                 "node {node} has not caught up yet: {progress}; try again later"
             ))
         })?;
     let mut voters = group.voters;
     voters.insert(node);
-    hold(consensus, |group| group.must_have_quorum(&voters)).await?;
+    wait_until(consensus, |group| group.must_have_quorum(&voters)).await?;
     change(consensus, MembershipChange::Promote(node)).await?;
     tracing::info!(node = node.0, "member promoted to voter");
     Ok(())
 }
 
-/// Removes a member. A leader that is to be removed hands over first; the request must then be repeated at its
-/// successor.
+/// Removes a member. To remove itself, the leader transfers leadership, and the client must retry at the new leader.
 pub(crate) async fn remove(
     members: &Membership,
     request: RemoveMemberRequest,
@@ -322,7 +320,7 @@ pub(crate) async fn remove(
     let replica = members.host.member()?;
     let consensus = replica.consensus();
     replica.node().epoch().map_err(|error| error.to_grpc())?;
-    let _alone = alone(members)?;
+    let _guard = lock_changes(members)?;
     let group = settled(consensus)?;
     if !group.members.contains_key(&node) {
         return Err(no_member(node));
@@ -335,20 +333,20 @@ pub(crate) async fn remove(
     let mut voters = group.voters.clone();
     voters.remove(&node);
     if voters.is_empty() {
-        return Err(refused(format!(
+        return Err(rejected(format!(
             "node {node} is the only voter; add and promote another one first"
         )));
     }
-    hold(consensus, |group| group.must_have_quorum(&voters)).await?;
-    // A removed voter cannot come back, and a voter that lacks entries confirms no write.
+    wait_until(consensus, |group| group.must_have_quorum(&voters)).await?;
+    // Removal is permanent, and a remaining voter that is behind cannot acknowledge new writes.
     consensus
         .wait_replicated_to(&voters, CATCH_UP_TIMEOUT)
         .await
-        .map_err(|lag| refused(format!("removing node {node} would block writes: {lag}")))?;
+        .map_err(|lag| rejected(format!("removing node {node} would block writes: {lag}")))?;
     if node == consensus.node_id() {
-        let successor = choose(&group, consensus, None).await?;
+        let successor = choose_successor(&group, consensus, None).await?;
         hand_over(replica, successor, "it is being removed").await?;
-        return Err(told(ConsensusError::NotLeader {
+        return Err(to_status(ConsensusError::NotLeader {
             hint: group
                 .members
                 .get(&successor)
@@ -360,7 +358,7 @@ pub(crate) async fn remove(
     Ok(RemoveMemberResponse {})
 }
 
-/// Changes the addresses of one member in the list of members.
+/// Changes a member's addresses in the member list.
 pub(crate) async fn update(
     members: &Membership,
     request: UpdateMemberRequest,
@@ -371,23 +369,23 @@ pub(crate) async fn update(
         client_addr: request.client_address,
     };
     let addresses = [&*moved.peer_addr, &*moved.client_addr];
-    let (replica, _alone, group) = for_member_at(members, addresses)?;
+    let (replica, _guard, group) = begin_change(members, addresses)?;
     let consensus = replica.consensus();
     match group.members.get(&node) {
         None => return Err(no_member(node)),
         Some(member) if *member == moved => return Ok(UpdateMemberResponse {}),
         Some(_) => {}
     }
-    let client_address = is_there(&members.host, node, &moved.peer_addr).await?;
+    let client_address = verify_member(&members.host, node, &moved.peer_addr).await?;
     if client_address != moved.client_addr {
-        return Err(refused(format!(
+        return Err(rejected(format!(
             "node {node} advertises client address {client_address}, not {}; check quorate.advertise.client",
             moved.client_addr
         )));
     }
     let peer = moved.peer_addr.clone();
-    let told = consensus.move_member(node, moved, CHANGE_TIMEOUT).await;
-    told.map_err(not_changed)?;
+    let result = consensus.move_member(node, moved, CHANGE_TIMEOUT).await;
+    result.map_err(change_error)?;
     tracing::info!(node = node.0, peer, "member addresses updated");
     Ok(UpdateMemberResponse {})
 }
@@ -401,19 +399,19 @@ pub(crate) async fn set_client_address(
     check_address(&address).map_err(|error| Status::invalid_argument(error.to_string()))?;
     let replica = members.host.member()?;
     let consensus = replica.consensus();
-    let _alone = alone(members)?;
+    let _guard = lock_changes(members)?;
     let listed = settled(consensus)?.members.remove(&node);
     let member = Member {
         client_addr: address.clone(),
         ..listed.ok_or_else(|| no_member(node))?
     };
     let moved = consensus.move_member(node, member, CHANGE_TIMEOUT).await;
-    moved.map_err(not_changed)?;
+    moved.map_err(change_error)?;
     tracing::info!(node = node.0, address, "member's client address updated");
     Ok(())
 }
 
-/// Makes this replica call others where they were found, until the list of members changes.
+/// Overrides the peer addresses at which this replica reaches other members, until the member list changes.
 pub(crate) async fn find(
     host: &Host,
     request: FindMembersRequest,
@@ -425,7 +423,7 @@ pub(crate) async fn find(
         if node != own {
             check_address(&member.peer_address)
                 .map_err(|error| Status::invalid_argument(error.to_string()))?;
-            is_there(host, node, &member.peer_address).await?;
+            verify_member(host, node, &member.peer_address).await?;
             found.push((node, member.peer_address));
         }
     }
@@ -436,14 +434,14 @@ pub(crate) async fn find(
     Ok(FindMembersResponse {})
 }
 
-/// Makes sure that a member of this cluster answers at a peer address. Returns its address for clients.
-async fn is_there(host: &Host, node: MemberId, address: &str) -> GrpcResult<String> {
-    let hello = peer::hello(address, host.options(), CALL_TIMEOUT)
+/// Checks that the replica at a peer address is member `node` of this cluster. Returns its client address.
+async fn verify_member(host: &Host, node: MemberId, address: &str) -> GrpcResult<String> {
+    let hello = peer::hello(address, host.options(), RPC_TIMEOUT)
         .await
-        .map_err(|status| at_replica(address, &status))?;
+        .map_err(|status| peer_error(address, &status))?;
     let cluster = host.identity().map_or(String::new(), |own| own.cluster_id);
     if (hello.node_id, &hello.cluster_id) != (node.0, &cluster) {
-        return Err(refused(match hello.cluster_id.as_str() {
+        return Err(rejected(match hello.cluster_id.as_str() {
             "" => format!("the replica at {address} is not a member of a cluster yet"),
             other => format!(
                 "the replica at {address} is node {} of cluster {other}, not node {node} of cluster \
@@ -455,41 +453,41 @@ async fn is_there(host: &Host, node: MemberId, address: &str) -> GrpcResult<Stri
     Ok(hello.client_address)
 }
 
-/// Makes sure that the replica at the address of a member is that member. A replica that has lost its folder is a new
-/// one: it lacks what the member has acknowledged.
-async fn is_still_there(host: &Host, node: MemberId, address: &str) -> GrpcResult<()> {
-    let hello = peer::hello(address, host.options(), CALL_TIMEOUT).await;
+/// Checks that the replica at a member's address is still that member. A replica that has lost its data directory is
+/// not, because it lacks the entries that the member acknowledged.
+async fn verify_same_node(host: &Host, node: MemberId, address: &str) -> GrpcResult<()> {
+    let hello = peer::hello(address, host.options(), RPC_TIMEOUT).await;
     let hello = hello.map_err(|status| {
-        let problem = at_replica(address, &status);
-        refused(format!(
+        let problem = peer_error(address, &status);
+        rejected(format!(
             "node {node} is already a member but is not responding: {}",
             problem.message()
         ))
     })?;
     match hello.node_id {
         id if id == node.0 => Ok(()),
-        0 => Err(refused(format!(
+        0 => Err(rejected(format!(
             "the replica at {address} has an empty data directory, but the address belongs to node {node}, whose \
              data is lost: run `quorate member remove {node}`, then add this replica"
         ))),
-        other => Err(refused(format!(
+        other => Err(rejected(format!(
             "the replica at {address} is node {other}, but the address belongs to node {node}: run `quorate member \
              remove {node}` first"
         ))),
     }
 }
 
-/// Why another replica could not be asked.
-fn at_replica(address: &str, status: &Status) -> Status {
+/// Describes a failed request to the replica at `address`, with a hint for TLS errors.
+fn peer_error(address: &str, status: &Status) -> Status {
     let meaning = quorate_rpc::tls::explain_status(status)
         .map_or_else(String::new, |meaning| format!(" ({meaning})"));
-    refused(format!(
+    rejected(format!(
         "the replica at {address}: {}{meaning}",
         status.message()
     ))
 }
 
-/// Hands leadership to a chosen voter, or to the one whose log is longest.
+/// Transfers leadership to the requested voter, or by default to the voter with the longest log.
 pub(crate) async fn transfer(
     members: &Membership,
     request: TransferLeaderRequest,
@@ -497,59 +495,58 @@ pub(crate) async fn transfer(
     let replica = members.host.member()?;
     let consensus = replica.consensus();
     replica.node().epoch().map_err(|error| error.to_grpc())?;
-    let asked = Some(request.node_id).filter(|id| *id != 0).map(MemberId);
-    if asked == Some(consensus.node_id()) {
-        // It leads already. The answer to an earlier request may have been lost.
+    let requested = Some(request.node_id).filter(|id| *id != 0).map(MemberId);
+    if requested == Some(consensus.node_id()) {
+        // The target is already the leader. The response to an earlier request may have been lost.
         return Ok(TransferLeaderResponse {
             node_id: request.node_id,
         });
     }
-    let _alone = alone(members)?;
+    let _guard = lock_changes(members)?;
     let group = settled(consensus)?;
-    let target = choose(&group, consensus, asked).await?;
+    let target = choose_successor(&group, consensus, requested).await?;
     hand_over(replica, target, "an operator requested it").await?;
     Ok(TransferLeaderResponse { node_id: target.0 })
 }
 
-/// Hands leadership to a voter because this replica should not have it. Fails at once while another change of the
-/// members is in progress.
+/// Transfers leadership because this replica is unfit to lead. Fails immediately during a membership change.
 pub(crate) async fn hand_over_to(
     members: &Membership,
     successor: MemberId,
     why: &str,
 ) -> GrpcResult<()> {
     let replica = members.host.member()?;
-    let _alone = alone(members)?;
+    let _guard = lock_changes(members)?;
     hand_over(replica, successor, why).await
 }
 
-/// The voter that was asked for, or the one whose log is longest.
-async fn choose(
+/// Picks the requested voter, or by default the one with the longest log, and checks that it is up.
+async fn choose_successor(
     group: &MembershipView,
     consensus: &Consensus,
-    asked: Option<MemberId>,
+    requested: Option<MemberId>,
 ) -> GrpcResult<MemberId> {
-    let target = asked
+    let target = requested
         .or_else(|| consensus.successor())
-        .ok_or_else(|| refused("there is no other voter to transfer leadership to"))?;
+        .ok_or_else(|| rejected("there is no other voter to transfer leadership to"))?;
     if !group.members.contains_key(&target) {
         return Err(no_member(target));
     }
     if !group.voters.contains(&target) {
-        return Err(refused(format!(
+        return Err(rejected(format!(
             "node {target} is a learner and cannot lead; promote it first"
         )));
     }
-    let answers = |group: &MembershipView| match group.up.contains(&target) {
+    let is_up = |group: &MembershipView| match group.up.contains(&target) {
         true => Ok(()),
         false => Err(format!("node {target} is not responding")),
     };
-    hold(consensus, answers).await?;
+    wait_until(consensus, is_up).await?;
     Ok(target)
 }
 
-/// Continues if its caller gives up: a leader that has stopped serving and never hands over serves nobody, and nobody
-/// else is elected.
+/// Transfers leadership in a separate task, which survives cancellation of the request. A leader that stopped serving
+/// without completing the transfer would block the cluster, because no election would start.
 async fn hand_over(replica: &Arc<Replica>, target: MemberId, why: &str) -> GrpcResult<()> {
     replica.consensus().explain_handover(why);
     let replica = replica.clone();
@@ -564,20 +561,20 @@ async fn hand_over(replica: &Arc<Replica>, target: MemberId, why: &str) -> GrpcR
 
 async fn step_down(replica: &Replica, target: MemberId) -> GrpcResult<()> {
     let consensus = replica.consensus();
-    let behind = |progress| refused(format!("node {target} is behind: {progress}"));
+    let behind = |progress| rejected(format!("node {target} is behind: {progress}"));
     consensus
         .wait_caught_up(target, CATCH_UP_TIMEOUT)
         .await
         .map_err(behind)?;
-    let term = consensus.stop_serving().map_err(told)?;
-    // A voter that lacks entries would refuse to lead, and there would be no leader for a while. So the loops end
-    // first, and all that was proposed reaches that voter.
+    let term = consensus.stop_serving().map_err(to_status)?;
+    // A transfer to a voter that is behind would fail and leave the cluster leaderless for a while. So wait for the
+    // leader's loops to exit, and then for the target to receive everything that they proposed.
     let quiet = async {
         while replica.node().is_leading() {
             tokio::time::sleep(POLL_INTERVAL).await;
         }
     };
-    // If they take longer, a second try may be needed, no more.
+    // If the loops take longer, the worst outcome is a second attempt.
     let _ = tokio::time::timeout(QUIET_TIMEOUT, quiet).await;
     if let Err(progress) = consensus.wait_caught_up(target, CATCH_UP_TIMEOUT).await {
         consensus.serve_again();
@@ -586,7 +583,7 @@ async fn step_down(replica: &Replica, target: MemberId) -> GrpcResult<()> {
     let handed = consensus
         .transfer_leadership(term, target, HANDOVER_TIMEOUT)
         .await;
-    handed.map_err(told)?;
+    handed.map_err(to_status)?;
     tracing::info!(target = target.0, "leadership transferred");
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! Keeps an empty replica from forming a new cluster beside a backup, which suggests that it has lost its disk.
+//! Keeps an empty replica from forming a new cluster if a backup exists, which suggests that it has lost its disk.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -10,10 +10,10 @@ use crate::config::Config;
 use crate::replica::host::Host;
 
 const INTERVAL: Duration = Duration::from_secs(10);
-/// Shorter than the deadline of the member that asks.
+/// Shorter than the timeout of the `Hello` request that waits for this check.
 const TIMEOUT: Duration = Duration::from_secs(4);
 
-/// Why no new cluster may be formed, and what to do; `None` once the target has been listed and has no backup.
+/// Explains why no new cluster may be formed and what to do. `None` if the target has no backup or is not checked.
 pub(crate) async fn obstacle(config: &Config) -> Option<String> {
     let settings = config.backup();
     settings

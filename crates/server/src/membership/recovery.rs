@@ -20,14 +20,14 @@ use quorate_rpc::{peer, with_causes};
 use crate::config::Config;
 use crate::config::tls::PortSecurity;
 
-/// Marks a data directory on which `quorate.cluster.forceNew` has had its effect.
+/// Marks a data directory to which `quorate.cluster.forceNew` has been applied.
 const FORCED: &str = "FORCED_NEW_CLUSTER";
 const HELLO_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Why a directory was not recovered.
 #[derive(Debug, thiserror::Error)]
 pub enum RecoveryError {
-    /// The directory or the cluster is not in a state to be recovered.
+    /// The state of the directory or of the cluster does not allow recovery.
     #[error("{0}")]
     Rejected(String),
     /// The directory cannot be opened.
@@ -48,20 +48,20 @@ pub enum RecoveryError {
     Io(#[from] io::Error),
 }
 
-/// A recovered directory.
+/// The result of a recovery.
 #[derive(Debug)]
 pub struct Recovered {
-    /// The new cluster.
+    /// The ID of the new cluster.
     pub cluster_id: String,
-    /// The state that it begins with, and what that was compared with.
+    /// How far the data directory and the archive reach, and which of them was used.
     pub newest: Newest,
-    /// What that state contains.
+    /// A summary of the restored state.
     pub state: RestoredState,
     /// The subdirectory with the old files.
     pub old_files: PathBuf,
 }
 
-/// Says which state was taken, and what may be lost.
+/// Describes for the operator which source was used and which writes may be lost.
 pub fn describe(newest: &Newest) -> String {
     let directory = newest.directory;
     let taken = match newest.archive {
@@ -89,7 +89,7 @@ pub fn describe(newest: &Newest) -> String {
 /// Opens the directory of a stopped member.
 ///
 /// # Errors
-/// It is in use, is not a member's, belongs to another user, or its data cannot be trusted.
+/// The directory is in use, is not a member's, belongs to another user, or has data that cannot be trusted.
 pub fn open_survivor(path: &Path) -> Result<(DataDir, Survivor), RecoveryError> {
     let (shown, from_backup) = (
         path.display(),
@@ -108,7 +108,7 @@ pub fn open_survivor(path: &Path) -> Result<(DataDir, Survivor), RecoveryError> 
             )));
         }
     };
-    // Opening creates files, which the replica could not read if they were root's.
+    // Opening creates files, which the replica could not read if root owned them.
     if owner != rustix::process::geteuid().as_raw() {
         return Err(RecoveryError::Rejected(format!(
             "{shown} belongs to another user; run this command as that user, for example with `sudo -u '#{owner}'`"
@@ -127,7 +127,7 @@ pub fn open_survivor(path: &Path) -> Result<(DataDir, Survivor), RecoveryError> 
     Ok((directory, survivor))
 }
 
-/// Compares a survivor with the archive at the configured target.
+/// Determines which is newer: the surviving member's data or the archive at the configured backup target.
 ///
 /// # Errors
 /// The cluster has an archive that cannot be read.
@@ -170,14 +170,14 @@ async fn reject_running_members(
         .map(|it| it.peers)
         .unwrap_or_default();
     let others = members.iter().filter(|(id, _)| *id != own.node_id);
-    let asking = others.map(async |(_, member)| {
+    let requests = others.map(async |(_, member)| {
         let hello = peer::hello(&member.peer_addr, &options, HELLO_TIMEOUT)
             .await
             .ok()?;
         (hello.cluster_id == own.cluster_id)
             .then(|| format!("replica {} at {}", hello.node_id, member.peer_addr))
     });
-    let running: Vec<String> = join_all(asking).await.into_iter().flatten().collect();
+    let running: Vec<String> = join_all(requests).await.into_iter().flatten().collect();
     match running.is_empty() {
         true => Ok(()),
         false => Err(RecoveryError::Rejected(format!(
@@ -188,11 +188,11 @@ async fn reject_running_members(
     }
 }
 
-/// Recovers the data directory of `config`. `keys` decrypt the archive. `None`: an interrupted recovery was completed
-/// instead.
+/// Recovers the data directory of `config`. `keys` decrypt the archive. Returns `None` if it completed an interrupted
+/// recovery instead of starting a new one.
 ///
 /// # Errors
-/// The directory is then unchanged, or the next attempt or start completes the change.
+/// See [`RecoveryError`]. After an error the directory is unchanged, or the next attempt or start completes the change.
 pub async fn recover(
     config: &Config,
     keys: Encryption,
@@ -203,7 +203,7 @@ pub async fn recover(
     }
 }
 
-/// Recovers a data directory, which then also has these empty files.
+/// Recovers a data directory, and creates an empty file in it for each of `markers`.
 async fn recover_with(
     config: &Config,
     keys: Encryption,
@@ -232,7 +232,7 @@ async fn recover_with(
         peer_addr,
         client_addr,
     };
-    // No other member has to derive the same ID.
+    // The token can be random, because no other member has to derive the same cluster ID.
     let token = rand::random::<u128>().to_string();
     let plan = plan(&newest.source, &[member], "survivor", &token, false)
         .map_err(RecoveryError::Restore)?;
@@ -264,7 +264,7 @@ pub(crate) async fn before_start(config: &Config) -> Result<(), RecoveryError> {
     }
     match (config.initial_cluster.force_new, marker.exists()) {
         (false, false) => {}
-        // So that the setting works the next time.
+        // Remove the marker, so that the setting takes effect the next time it is used.
         (false, true) => std::fs::remove_file(marker)?,
         (true, true) => tracing::warn!(
             "--force-new-cluster (quorate.cluster.forceNew) has already been applied, and can be removed; to recover \

@@ -1,5 +1,5 @@
 //! Detects that this member was removed. The leader stops contacting a removed member, so after some time without a
-//! leader the member queries all members it knows. A removal is recorded in the data directory, which retires it.
+//! leader the member queries all members it knows. A marker in the data directory then prevents it from restarting.
 
 use std::time::Duration;
 
@@ -10,14 +10,12 @@ use crate::replica::Replica;
 use crate::replica::host::Host;
 use crate::replica::markers;
 
-/// Silence after which a member asks; far above any election.
+/// How long a member is without a leader before it queries the others. Much longer than an election.
 const SILENCE: Duration = Duration::from_secs(3);
-/// Time between two rounds of asking.
 const INTERVAL: Duration = Duration::from_secs(1);
-/// Deadline of a call to one member.
-const CALL_TIMEOUT: Duration = Duration::from_secs(2);
+const RPC_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Waits until others report that this member was removed. Returns the reason.
+/// Waits until another member reports that this one was removed. Returns the message for the operator.
 pub(crate) async fn wait_removed(host: &Host) -> String {
     let replica = host.wait_replica().await;
     let mut tick = tokio::time::interval(INTERVAL);
@@ -26,7 +24,7 @@ pub(crate) async fn wait_removed(host: &Host) -> String {
         if replica.leaderless_for() < SILENCE {
             continue;
         }
-        let Some(index) = ask(replica).await else {
+        let Some(index) = query_removal(replica).await else {
             continue;
         };
         let own = replica.identity();
@@ -42,8 +40,8 @@ pub(crate) async fn wait_removed(host: &Host) -> String {
     }
 }
 
-/// Log index of the membership without this member, if anybody knows one.
-async fn ask(replica: &Replica) -> Option<u64> {
+/// The log index of the membership that excludes this member, if any peer reports one.
+async fn query_removal(replica: &Replica) -> Option<u64> {
     let (last_log_term, last_log_index) = replica.consensus().last_log();
     let request = StandingRequest {
         route: None,
@@ -51,11 +49,11 @@ async fn ask(replica: &Replica) -> Option<u64> {
         last_log_index,
     };
     let peers = replica.links().peers().into_values();
-    let asking = peers.map(async |peer| peer.link()?.standing(request.clone(), CALL_TIMEOUT).await);
-    let answers = join_all(asking).await;
-    answers
+    let queries = peers.map(async |peer| peer.link()?.standing(request.clone(), RPC_TIMEOUT).await);
+    let responses = join_all(queries).await;
+    responses
         .into_iter()
         .flatten()
-        .find(|answer| answer.removed)
-        .map(|answer| answer.membership_index)
+        .find(|response| response.removed)
+        .map(|response| response.membership_index)
 }

@@ -15,7 +15,7 @@ use crate::replica::Replica;
 use crate::replica::host::Host;
 
 const POLL: Duration = Duration::from_secs(1);
-/// Time between two checks of the target, and between two attempts after a failure.
+/// The interval between checks of the backup target while it is healthy.
 const CHECK_INTERVAL: Duration = Duration::from_secs(30);
 const RETRY: Duration = Duration::from_secs(2);
 /// A target that fails for less than this raises no alarm.
@@ -23,7 +23,6 @@ const FAILURE_TOLERANCE: Duration = Duration::from_secs(15);
 /// After this time without a leader, a replica archives its own entries.
 const LEADERLESS: Duration = Duration::from_secs(3);
 
-/// Runs a member's backup tasks.
 pub(crate) async fn watch(monitor: Arc<Monitor>, replica: Arc<Replica>) -> Infallible {
     tokio::select! {
         never = check_target(&monitor.host, &replica) => never,
@@ -33,7 +32,7 @@ pub(crate) async fn watch(monitor: Arc<Monitor>, replica: Arc<Replica>) -> Infal
     }
 }
 
-/// Raises an alarm if this replica could not continue the backup, before it becomes the leader.
+/// Raises an alarm in advance if this replica would be unable to continue the backup as the leader.
 async fn check_target(host: &Host, replica: &Replica) -> Infallible {
     let destination = || replica.node().state().backup().destination.clone();
     let misplaced = host.config().target_in_data_dir();
@@ -92,7 +91,7 @@ async fn follow_changed_target(replica: &Replica) -> Infallible {
     }
 }
 
-/// Without a quorum, a replica may be the only one left that has the last writes.
+/// Archives this replica's entries while there is no leader, because it may be the only survivor with the last writes.
 async fn archive_without_leader(replica: &Replica) -> Infallible {
     let mut archived = None;
     loop {

@@ -13,12 +13,12 @@ use super::{Host, Replica};
 use crate::replica::markers;
 
 const COMPARE_INTERVAL: Duration = Duration::from_secs(1);
-/// How long a replica that has failed checks its data for damage.
+/// How long a failed replica scans its data for corruption.
 const LAST_VERIFY: Duration = Duration::from_secs(10);
-/// The first check comes this soon after a start, so that a replica that restarts often is checked, too.
+/// The longest delay before the first scrub, so that a replica that restarts often is still checked.
 const FIRST_VERIFY: Duration = Duration::from_secs(600);
 
-/// Waits until a majority of the voters agrees on another state than this replica's.
+/// Waits until a majority of the voters agrees on a state that differs from this replica's. Returns the reason.
 pub(super) async fn wait_diverged(host: &Host, replica: &Replica) -> String {
     let consensus = replica.consensus();
     let mut disputed = false;
@@ -27,11 +27,11 @@ pub(super) async fn wait_diverged(host: &Host, replica: &Replica) -> String {
         tick.tick().await;
         let voters = consensus.other_voters();
         let quorum = (voters.len() + usize::from(consensus.is_voter())) / 2 + 1;
-        let heard = voters
+        let reports = voters
             .iter()
             .filter_map(|voter| replica.health().report_of(voter.id));
         let (marks, row_hashes): (Vec<Vec<StateMark>>, Vec<Vec<StateMark>>) =
-            heard.map(|heard| (heard.marks, heard.row_hashes)).unzip();
+            reports.map(|it| (it.marks, it.row_hashes)).unzip();
         let state = consensus.store();
         let of_entries = verdict(&state.marks(), &marks, quorum);
         let of_rows = verdict(&state.machine().checks().hashes(), &row_hashes, quorum);
@@ -58,37 +58,38 @@ pub(super) async fn wait_diverged(host: &Host, replica: &Replica) -> String {
     }
 }
 
-/// Checks every file from time to time. Ends when one is damaged.
+/// Scrubs all files periodically. Returns the reason once the log or the state is found to be corrupt.
 pub(super) async fn wait_corrupt(host: &Host, replica: &Arc<Replica>) -> String {
     let interval = host.config().disk.scrub_interval;
     let mut pause = interval.min(FIRST_VERIFY);
-    // Ends the reading when this is dropped.
-    let ended = CancellationToken::new();
-    let _end = ended.clone().drop_guard();
+    // Stops a running scrub when this future is dropped.
+    let stop = CancellationToken::new();
+    let _stop_on_drop = stop.clone().drop_guard();
     loop {
         tokio::time::sleep(pause).await;
         pause = interval;
-        // A check keeps files that would otherwise be deleted.
+        // A scrub pins files that would otherwise be deleted.
         if !replica.health().has_disk_space() {
             continue;
         }
-        let (checked, cancel) = (replica.clone(), ended.clone());
+        let (checked, cancel) = (replica.clone(), stop.clone());
         let found = tokio::task::spawn_blocking(move || scrub(&checked, &cancel)).await;
         match found {
-            Ok(Found::Damage(damage)) => {
+            Ok(Found::Corrupt(damage)) => {
                 let reason = format!("{damage}; {REJOIN}");
                 markers::OUT_OF_SERVICE.write_reason(host.data_dir(), &reason);
                 return reason;
             }
-            // The state is sound, and a new snapshot is made from it.
-            Ok(Found::DamagedSnapshot) => replica.consensus().renew_snapshot().await,
+            // The state is intact, so a new snapshot can be built from it.
+            Ok(Found::CorruptSnapshot) => replica.consensus().renew_snapshot().await,
             Ok(Found::Nothing) => {}
             Err(error) => tracing::error!(%error, "the table integrity check panicked"),
         }
     }
 }
 
-/// After a failure has stopped this replica: the damage that caused it, if any. Then no other start helps.
+/// Scans for corruption after a failure has stopped this replica. If there is any, restarting cannot help, so the
+/// replica is marked out of service.
 pub(crate) async fn find_corruption(host: &Arc<Host>) -> Option<String> {
     let checked = host.clone();
     let until = std::time::Instant::now() + LAST_VERIFY;
@@ -97,10 +98,10 @@ pub(crate) async fn find_corruption(host: &Arc<Host>) -> Option<String> {
             true => ControlFlow::Continue(()),
             false => ControlFlow::Break(()),
         };
-        let folder = checked.data_dir();
-        damage("data", quorate_raft_store::scrub(folder, &mut pace))
+        let directory = checked.data_dir();
+        corruption_in("data", quorate_raft_store::scrub(directory, &mut pace))
     });
-    // If the disk hangs, nothing is known.
+    // If the disk hangs, report no corruption.
     let damage = tokio::time::timeout(LAST_VERIFY, found)
         .await
         .ok()?
@@ -112,13 +113,13 @@ pub(crate) async fn find_corruption(host: &Arc<Host>) -> Option<String> {
 
 enum Found {
     Nothing,
-    DamagedSnapshot,
-    /// The log or the state is damaged.
-    Damage(String),
+    CorruptSnapshot,
+    /// The log or the state is corrupt.
+    Corrupt(String),
 }
 
-/// The damage in a part that was checked.
-fn damage(name: &str, checked: Result<(), ScrubError>) -> Option<String> {
+/// Describes the corruption that a scrub found. A scrub that could not run is only logged.
+fn corruption_in(name: &str, checked: Result<(), ScrubError>) -> Option<String> {
     match checked {
         Ok(()) => None,
         Err(ScrubError::Unable(error)) => {
@@ -131,19 +132,19 @@ fn damage(name: &str, checked: Result<(), ScrubError>) -> Option<String> {
     }
 }
 
-/// Reads all of log, state and snapshot from the disk.
+/// Reads and verifies the whole log, state and snapshot.
 fn scrub(replica: &Replica, cancel: &CancellationToken) -> Found {
     let state = replica.consensus().store();
     let started = std::time::Instant::now();
     let mut pace = background_pace(|| !cancel.is_cancelled());
-    let found = damage("log", replica.log().scrub(&mut pace))
-        .or_else(|| damage("state", state.scrub(&mut pace)));
+    let found = corruption_in("log", replica.log().scrub(&mut pace))
+        .or_else(|| corruption_in("state", state.scrub(&mut pace)));
     if let Some(damage) = found {
-        return Found::Damage(damage);
+        return Found::Corrupt(damage);
     }
     if let Err(error) = state.scrub_snapshot(&mut pace) {
         tracing::warn!(%error, "the latest snapshot is unusable");
-        return Found::DamagedSnapshot;
+        return Found::CorruptSnapshot;
     }
     tracing::debug!(took = ?started.elapsed(), "all tables passed the integrity check");
     Found::Nothing

@@ -16,124 +16,124 @@ use crate::replica::disk::DiskSpace;
 
 const INTERVAL: Duration = Duration::from_millis(250);
 const RESERVE: &str = "reserve";
-/// With this much more room another start is worth a try.
-const MORE: u64 = 1 << 20;
-/// Time until the next try without more room: inodes or a quota may be used up instead.
+/// How much free space must be gained before another start is attempted.
+const RETRY_GAIN_BYTES: u64 = 1 << 20;
+/// When to retry even though no space was freed: the cause may have been inodes or a quota instead.
 const RETRY_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Bytes that can still be written below a folder.
-fn free(folder: &Path) -> io::Result<u64> {
-    let stat = statvfs(folder)?;
+/// The bytes available to this process on the file system of `directory`.
+fn free(directory: &Path) -> io::Result<u64> {
+    let stat = statvfs(directory)?;
     Ok(stat.blocks_available().saturating_mul(stat.fragment_size()))
 }
 
-fn hold(path: &Path, bytes: u64) -> io::Result<()> {
+fn create_reserve(path: &Path, bytes: u64) -> io::Result<()> {
     let file = File::create(path)?;
     let length = i64::try_from(bytes).map_err(io::Error::other)?;
     let held = posix_fallocate(&file, 0, length).map_err(io::Error::from);
     held.or_else(|error| fs::remove_file(path).and(Err(error)))
 }
 
-fn give_up(path: &Path) -> io::Result<()> {
+fn delete_reserve(path: &Path) -> io::Result<()> {
     match fs::remove_file(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         other => other,
     }
 }
 
-/// Bytes that can still be written below a folder, as far as that is known.
-pub(crate) fn free_bytes_in(folder: &Path) -> u64 {
-    free(folder).unwrap_or(0)
+/// The bytes available on the file system of `directory`; 0 if they cannot be determined.
+pub(crate) fn free_bytes_in(directory: &Path) -> u64 {
+    free(directory).unwrap_or(0)
 }
 
-/// Waits until there is clearly more room below a folder than `left`, but not for long.
-pub(crate) async fn wait_for_disk_space(folder: &Path, left: u64) {
+/// Waits until `directory` has noticeably more than `left` bytes free, or for at most `RETRY_INTERVAL`.
+pub(crate) async fn wait_for_disk_space(directory: &Path, left: u64) {
     let grows = async {
-        while free_bytes_in(folder) < left.saturating_add(MORE) {
+        while free_bytes_in(directory) < left.saturating_add(RETRY_GAIN_BYTES) {
             tokio::time::sleep(INTERVAL).await;
         }
     };
-    // Another try then shows what is missing.
+    // After a timeout, the next start attempt reports what is still wrong.
     let _ = tokio::time::timeout(RETRY_INTERVAL, grows).await;
 }
 
-/// Deletes the reserve if a start would lack room, or if its size is wrong: the process died while making it, or the
-/// setting has changed. It is made again when there is room.
-pub(crate) fn prepare_reserve(folder: &Path, config: &DiskConfig) {
-    let reserve = folder.join(RESERVE);
+/// Deletes the reserve file if startup needs the space, or if its size is wrong because of a crash or a changed
+/// setting. The file is recreated once there is enough space.
+pub(crate) fn prepare_reserve(directory: &Path, config: &DiskConfig) {
+    let reserve = directory.join(RESERVE);
     let Ok(held) = fs::metadata(&reserve) else {
         return;
     };
-    let is_short = free(folder).is_ok_and(|free| free < config.reserve);
+    let is_short = free(directory).is_ok_and(|free| free < config.reserve);
     if is_short {
         tracing::warn!("disk-low: releasing the disk reserve so that this replica can start");
     }
     if (is_short || held.len() != config.reserve)
-        && let Err(error) = give_up(&reserve)
+        && let Err(error) = delete_reserve(&reserve)
     {
         tracing::warn!(%error, "failed to release the disk reserve");
     }
 }
 
-/// Measures the free room once, and makes or deletes the reserve.
-fn look(folder: &Path, was: DiskSpace, config: &DiskConfig) -> io::Result<(DiskSpace, u64)> {
-    let path = folder.join(RESERVE);
+/// Measures the free space, and creates or deletes the reserve file as needed.
+fn measure(directory: &Path, was: DiskSpace, config: &DiskConfig) -> io::Result<(DiskSpace, u64)> {
+    let path = directory.join(RESERVE);
     let was = DiskSpace {
         reserve: path.exists(),
         ..was
     };
-    let left = free(folder)?;
-    let mut room = was.next(left, config);
-    if room.reserve != was.reserve {
-        let changed = if room.reserve {
-            hold(&path, config.reserve)
+    let left = free(directory)?;
+    let mut space = was.next(left, config);
+    if space.reserve != was.reserve {
+        let changed = if space.reserve {
+            create_reserve(&path, config.reserve)
         } else {
-            give_up(&path)
+            delete_reserve(&path)
         };
         match changed {
-            Ok(()) if !room.reserve => {
+            Ok(()) if !space.reserve => {
                 tracing::warn!("disk-low: the disk is full; released the disk reserve");
             }
             Ok(()) => {}
             Err(error) => {
                 tracing::debug!(%error, "failed to change the disk reserve");
-                room.reserve = was.reserve;
+                space.reserve = was.reserve;
             }
         }
     }
-    Ok((room, left))
+    Ok((space, left))
 }
 
-fn tell(folder: &Path, was: DiskSpace, room: DiskSpace, left: u64, config: &DiskConfig) {
+fn log_change(directory: &Path, was: DiskSpace, space: DiskSpace, left: u64, config: &DiskConfig) {
     let mib = |bytes: u64| bytes >> 20;
-    if room.low && !was.low {
+    if space.low && !was.low {
         tracing::warn!(
             "disk-low: {} MiB left at {}, below {} MiB: free up disk space; writes stop if a majority of the \
              replicas runs low",
             mib(left),
-            folder.display(),
+            directory.display(),
             mib(config.read_only_below),
         );
-    } else if was.low && !room.low {
+    } else if was.low && !space.low {
         tracing::info!("disk-low cleared: {} MiB left", mib(left));
     }
 }
 
 pub(super) async fn watch(host: &Host, replica: &Replica) -> Infallible {
-    let folder: PathBuf = host.data_dir().path().to_owned();
+    let directory: PathBuf = host.data_dir().path().to_owned();
     let mut tick = tokio::time::interval(INTERVAL);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
         tick.tick().await;
         let was = replica.health().space.lock().0;
-        let (path, config) = (folder.clone(), host.config().disk.clone());
-        // A disk may hang in any call.
-        let looked = tokio::task::spawn_blocking(move || look(&path, was, &config)).await;
-        match looked.map_err(io::Error::other).and_then(|looked| looked) {
-            Ok((room, left)) => {
-                tell(&folder, was, room, left, &host.config().disk);
-                *replica.health().space.lock() = (room, left);
-                metrics::disk_space(left, room.low);
+        let (path, config) = (directory.clone(), host.config().disk.clone());
+        // Any file system operation can hang on a faulty disk.
+        let result = tokio::task::spawn_blocking(move || measure(&path, was, &config)).await;
+        match result.map_err(io::Error::other).and_then(|result| result) {
+            Ok((space, left)) => {
+                log_change(&directory, was, space, left, &host.config().disk);
+                *replica.health().space.lock() = (space, left);
+                metrics::disk_space(left, space.low);
             }
             Err(error) => tracing::debug!(%error, "cannot determine the free disk space"),
         }

@@ -23,7 +23,7 @@ use super::{replica_list, running_out};
 use crate::replica::Replica;
 use crate::replica::host::Host;
 
-/// What one check reports.
+/// The fixed parts of a finding: the name of the check, its severity, and the text for the operator.
 struct Problem<'a> {
     check: &'a str,
     severity: Severity,
@@ -79,7 +79,7 @@ const BACKUP_NOT_TESTED: Problem = Problem {
     text: "no replica can run the test restore of the backup",
     advice: "Add disk space or memory, or run `quorate snapshot verify` on another machine",
 };
-/// One for each kind of deadline. The severity applies once the deadline has passed.
+/// One problem for each kind of deadline. It is only a warning until the deadline has passed.
 const DEADLINES: [Problem; 4] = [
     Problem {
         check: "certificate",
@@ -158,7 +158,7 @@ fn alarms(host: &Host, replica: &Replica, replicas: &[ReplicaState]) -> Vec<Find
     Alarm::ALL.iter().filter_map(finding).collect()
 }
 
-/// Channels of Milvus whose checkpoints are far behind, while this cluster is its DataCoord.
+/// Finds channels whose checkpoints are far behind, if this cluster is Milvus's DataCoord.
 fn checkpoints(replica: &Replica) -> Option<Finding> {
     if !replica.coordinator().settings().mode.is_milvus() {
         return None;
@@ -178,8 +178,8 @@ fn checkpoints(replica: &Replica) -> Option<Finding> {
     (count > 0).then(|| Check::CheckpointBehind.finding(count, examples))
 }
 
-/// Milvus sessions that are renewed without a sidecar from Milvus's own address. Any other address may be a load
-/// balancer's.
+/// Finds Milvus sessions whose leases are renewed without a sidecar, directly from the session's own host. Other source
+/// addresses are ignored, because they may belong to a load balancer.
 async fn direct_sessions(replica: &Replica) -> Result<Option<Finding>, Status> {
     let mut sessions = find_sessions(&**replica.coordinator())
         .await
@@ -198,7 +198,7 @@ async fn direct_sessions(replica: &Replica) -> Result<Option<Finding>, Status> {
     Ok(NO_SIDECAR.found(sessions.map(|it| format!("{} at {}", it.key, it.host))))
 }
 
-/// Adds what the backup's alarms do not cover.
+/// Adds the backup problems that no alarm covers.
 fn examine_backup(replica: &Replica, findings: &mut Vec<Finding>, not_checked: &mut Vec<String>) {
     let Some(status) = replica.backup().status() else {
         not_checked.push(match replica.node().state().is_drill() {
@@ -220,7 +220,7 @@ fn examine_backup(replica: &Replica, findings: &mut Vec<Finding>, not_checked: &
     findings.extend(BACKUP_NOT_TESTED.found(declined));
 }
 
-/// Checks the cluster as this replica sees it. Only operators learn of tokens.
+/// Checks the cluster as this replica sees it. Token expiry is checked only if `for_operators` is set.
 ///
 /// # Errors
 /// This replica belongs to no cluster, or cannot serve reads.
@@ -263,8 +263,8 @@ pub(crate) async fn examine(
         not_checked.push("cluster-wide alarms and the backup: only a leader knows them".to_owned());
     }
     findings.sort_by_key(|it| it.severity != Critical.name());
-    let told = replica.health().peer_reports();
-    for (id, _) in told.iter().filter(|(_, (_, it))| it.settings.is_none()) {
+    let reports = replica.health().peer_reports();
+    for (id, _) in reports.iter().filter(|(_, (_, it))| it.settings.is_none()) {
         not_checked.push(format!(
             "the settings of replica {id}: it runs an earlier release"
         ));

@@ -18,40 +18,36 @@ use quorate_rpc::proto::quorate::peer::Measures;
 use ring::{Ring, Sample};
 use trend::Fall;
 
-/// Time between two samples.
 const INTERVAL: Duration = Duration::from_secs(10);
-/// Samples in an answer, unless the request says how many.
-const POINTS: usize = 720;
+/// The default number of points per series in a response.
+const POINTS_DEFAULT: usize = 720;
 const DAY_MS: f64 = 24.0 * 3600.0 * 1000.0;
 
-/// The history of this process.
 #[derive(Debug, Default)]
 pub(crate) struct History {
     ring: Mutex<Ring>,
     latest: Mutex<Arc<Latest>>,
 }
 
-/// What this replica tells the others.
+/// The latest measurements, which this replica includes in its health responses.
 #[derive(Debug, Default)]
 pub(crate) struct Latest {
-    /// None until there are two samples.
+    /// `None` until there are two samples.
     pub(crate) measures: Option<Measures>,
-    /// What runs out here.
+    /// The deadlines of this replica's disk and certificates.
     pub(crate) running_out: Vec<RunningOut>,
-    /// Memory of this process; 0 = not known.
+    /// The resident memory of this process; 0 if unknown.
     pub(crate) memory_bytes: u64,
 }
 
 impl History {
-    /// What was measured last.
     pub(crate) fn latest(&self) -> Arc<Latest> {
         self.latest.lock().clone()
     }
 
-    /// The answer to a request.
     pub(crate) fn query(&self, request: &GetHistoryRequest) -> GetHistoryResponse {
         let points = match request.points {
-            0 => POINTS,
+            0 => POINTS_DEFAULT,
             points => points as usize,
         };
         let ring = self.ring.lock();
@@ -63,12 +59,12 @@ impl History {
         ring.query(since_ms.max(request.since_ms), points)
     }
 
-    /// How many milliseconds it takes until so many bytes of the disk's free room are gone, and how many go in a day.
-    /// None: the room does not shrink, or it has not been watched for long enough.
+    /// Forecasts the milliseconds until another `bytes` of disk space are used, and returns them with the bytes used
+    /// per day. `None` if free space is not shrinking, or the history is too short.
     pub(crate) fn disk_lasts(&self, bytes: u64) -> Option<(u64, u64)> {
         let ring = self.ring.lock();
-        let room = |sample: &Sample| (sample.at_ms, sample.figures.disk_free_bytes);
-        let fall = Fall::of(ring.samples().map(room))?;
+        let free = |sample: &Sample| (sample.at_ms, sample.figures.disk_free_bytes);
+        let fall = Fall::of(ring.samples().map(free))?;
         let lasts_ms = fall.lasts_ms(bytes as f64)?;
         Some((lasts_ms, (fall.per_ms * DAY_MS) as u64))
     }

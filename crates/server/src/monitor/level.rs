@@ -21,7 +21,6 @@ pub(super) async fn watch(members: &Membership, replica: &Replica) -> Infallible
         if level == feature::SUPPORTED || !replica.node().is_leading() {
             continue;
         }
-        // The next round tries again.
         if let Err(status) = changes::raise_feature_level(members, supported).await {
             tracing::debug!(%status, "failed to raise the feature level");
         }

@@ -34,9 +34,9 @@ pub(super) async fn watch(host: &Host, replica: &Replica) -> Infallible {
             continue;
         }
         match consensus.shorten_log(upto, has_disk_space).await {
-            // Followers that are further behind must not hold the log any longer.
-            Ok(given_up) => {
-                replica.log_floor().send_replace(given_up + 1);
+            // Followers that are further behind must no longer prevent purging.
+            Ok(purged) => {
+                replica.log_floor().send_replace(purged + 1);
             }
             // The member has stopped, which is reported elsewhere.
             Err(error) => tracing::debug!(%error, "failed to compact the Raft log"),

@@ -14,7 +14,7 @@ const INTERVAL: Duration = Duration::from_millis(500);
 /// Consecutive checks that must find the network too slow. A busy host can delay a few measurements.
 const SLOW_CHECKS: u32 = 4;
 
-/// The connection to each other member.
+/// The status of the connection to each other member.
 pub(crate) fn peer_statuses(replica: &Replica) -> Vec<PeerStatus> {
     let peers = replica.links().peers().into_iter();
     let statuses = peers.map(|(id, peer)| {
@@ -51,7 +51,7 @@ pub(super) async fn watch(host: &Host, replica: &Replica) -> Infallible {
     }
 }
 
-/// A member that is only down raises no alarm: `quorate status` shows it.
+/// The message of the `peer-unreachable` alarm. A member that is merely down raises none: `quorate status` shows it.
 fn unreachable(host: &Host, replica: &Replica) -> Option<String> {
     let health = health_without_alarms(host);
     if health.condition == Condition::LeaderUnreachable {

@@ -11,12 +11,11 @@ use quorate_admin::alarm::Alarm;
 use super::{Host, Replica};
 
 const INTERVAL: Duration = Duration::from_secs(30);
-/// Interval while it fails.
+/// The interval while the check is failing.
 const RETRY: Duration = Duration::from_secs(5);
-/// Longer silence counts as no answer.
 const TIMEOUT: Duration = Duration::from_secs(10);
-/// The folder that is listed as a test; where nothing is stored yet it is empty.
-const FOLDER: &str = "insert_log";
+/// The prefix that is listed as a probe. It may be empty.
+const PREFIX: &str = "insert_log";
 
 pub(super) async fn watch(host: &Host, replica: &Replica) -> Infallible {
     let Some(store) = replica.coordinator().objects() else {
@@ -24,20 +23,20 @@ pub(super) async fn watch(host: &Host, replica: &Replica) -> Infallible {
     };
     let alarms = host.alarms();
     loop {
-        let mut list = store.list(FOLDER);
+        let mut list = store.list(PREFIX);
         let mut first = pin!(list.next());
-        let answer = match tokio::time::timeout(TIMEOUT, &mut first).await {
-            Ok(answer) => answer,
+        let result = match tokio::time::timeout(TIMEOUT, &mut first).await {
+            Ok(result) => result,
             Err(_) => {
                 alarms.set(
                     Alarm::ObjectStore,
                     Some(format!("no response within {TIMEOUT:?}")),
                 );
-                // Wait for it: each call to a file system that hangs holds a thread.
+                // Keep waiting instead of retrying: every operation on a hung file system occupies a thread.
                 first.await
             }
         };
-        let problem = answer.and_then(Result::err).map(|error| error.to_string());
+        let problem = result.and_then(Result::err).map(|error| error.to_string());
         let pause = if problem.is_some() { RETRY } else { INTERVAL };
         alarms.set(Alarm::ObjectStore, problem);
         alarms.set(

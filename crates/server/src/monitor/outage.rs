@@ -1,5 +1,5 @@
-//! Tracks outages: periods without an active leader. Nothing can be written during one, so each replica remembers the
-//! last gap it saw, and the next leader records the overlap of these gaps.
+//! Tracks outages: periods without an active leader. Nothing can be written during an outage, so each replica remembers
+//! the last gap in service that it saw, and the next leader records the overlap of these gaps.
 
 use std::time::Duration;
 
@@ -10,22 +10,22 @@ use quorate_runtime::millis;
 
 use super::Replica;
 
-/// Shorter gaps are elections.
+/// The shortest gap that counts as an outage. Shorter gaps are ordinary elections.
 const GAP_MIN: Duration = Duration::from_secs(3);
-/// The same for a start that only the log knows: an idle leader writes the time every 30 s.
+/// The shortest outage whose start is inferred from the log. An idle leader writes a timestamp only every 30 s.
 const GAP_FROM_LOG_MIN_MS: u64 = 40_000;
-/// Replicas see the end of one gap at most this far apart.
+/// The maximum difference between the times at which replicas see the same gap end.
 const SAME_END_MS: u64 = 5_000;
-/// An outage is recorded in this time after its end: when the others have reported their gaps.
+/// The window after the end of an outage in which it is recorded. The delay lets the other replicas report their gaps.
 const REPORTED_MS: std::ops::Range<u64> = 2_000..60_000;
 
-/// Updates this replica's last gap; to be called every second.
+/// Updates this replica's last gap. Must be called every second.
 pub(super) fn observe(replica: &Replica) {
     let node = replica.node();
     let (now_ms, served_ago) = (node.clocks_ms(), replica.served_ago());
     let mut gap = replica.health().last_gap.lock().clone().unwrap_or_else(|| {
         let state = node.state();
-        // The log of a restored cluster is that of another one.
+        // The last timestamp of a newly restored cluster comes from the source cluster, so it marks no outage.
         let last = state.pending_restore().is_none().then(|| state.now().ms());
         ServiceGap {
             from_ms: last.map_or(0, |last| state.time().wall_ms(last)),
@@ -62,7 +62,7 @@ pub(super) fn just_ended(replica: &Replica) -> Option<Outage> {
     }
     let others = replica.health().peer_reports().into_values();
     let mut gaps: Vec<ServiceGap> = others
-        .filter_map(|(_, told)| told.last_gap.clone())
+        .filter_map(|(_, report)| report.last_gap.clone())
         .collect();
     let until_ms = own.until_ms;
     gaps.push(own);
@@ -80,7 +80,7 @@ pub(super) fn just_ended(replica: &Replica) -> Option<Outage> {
 
 /// The gap that began last, if it is an outage that ended at `until_ms`.
 fn common_gap(gaps: &[ServiceGap], until_ms: u64) -> Option<&ServiceGap> {
-    // A replica whose gap ended earlier has seen a leader since: the others were down or cut off.
+    // If a replica's gap ended earlier, the cluster had a leader, and the other replicas were just down or partitioned.
     let was_served = |gap: &ServiceGap| gap.until_ms != 0 && gap.until_ms + SAME_END_MS < until_ms;
     let last = gaps.iter().max_by_key(|gap| gap.from_ms)?;
     let length_ms = until_ms.saturating_sub(last.from_ms);

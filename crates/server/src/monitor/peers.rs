@@ -17,30 +17,30 @@ use crate::replica::health::PeerReport;
 const INTERVAL: Duration = Duration::from_secs(1);
 const TIMEOUT: Duration = Duration::from_millis(900);
 
-fn mark(told: &peer::StateMark) -> Option<StateMark> {
+fn to_mark(mark: &peer::StateMark) -> Option<StateMark> {
     Some(StateMark {
-        index: told.index,
-        digest: told.digest.as_ref().try_into().ok()?,
+        index: mark.index,
+        digest: mark.digest.as_ref().try_into().ok()?,
     })
 }
 
-/// The answer of a replica. `applied` is the last entry applied here before it was asked.
-fn report_of(answer: HealthResponse, applied: u64) -> PeerReport {
+/// Converts a peer's health response. `applied` is this replica's applied index before it sent the request.
+fn report_of(response: HealthResponse, applied: u64) -> PeerReport {
     PeerReport {
         at: Instant::now(),
         applied,
         disk: DiskState {
-            slow: answer.disk_slow,
-            low: answer.disk_low,
-            free_bytes: answer.disk_free_bytes,
+            slow: response.disk_slow,
+            low: response.disk_low,
+            free_bytes: response.disk_free_bytes,
         },
-        marks: answer.marks.iter().filter_map(mark).collect(),
-        row_hashes: answer.row_hashes.iter().filter_map(mark).collect(),
-        leaderless: answer.leaderless,
-        feature_level: answer.feature_level,
-        acknowledged: (answer.acknowledged_term, answer.acknowledged_index),
-        stalled: answer.stalled,
-        response: Arc::new(answer),
+        marks: response.marks.iter().filter_map(to_mark).collect(),
+        row_hashes: response.row_hashes.iter().filter_map(to_mark).collect(),
+        leaderless: response.leaderless,
+        feature_level: response.feature_level,
+        acknowledged: (response.acknowledged_term, response.acknowledged_index),
+        stalled: response.stalled,
+        response: Arc::new(response),
     }
 }
 
@@ -65,33 +65,33 @@ pub(super) async fn watch(replica: &Replica) -> Infallible {
             continue;
         }
         let applied = replica.node().applied_index();
-        let asked = links.iter().map(async |(id, peer)| {
-            let answer = async { peer.first_link(TIMEOUT).await?.health(TIMEOUT).await };
-            (*id, answer.await)
+        let requests = links.iter().map(async |(id, peer)| {
+            let response = async { peer.first_link(TIMEOUT).await?.health(TIMEOUT).await };
+            (*id, response.await)
         });
-        let answers = join_all(asked).await;
+        let responses = join_all(requests).await;
         let others: Vec<MemberId> = consensus.other_voters().iter().map(|it| it.id).collect();
         let voters = others.len() + usize::from(consensus.is_voter());
         replica.clocks().set_voters(voters, &others);
-        for (id, answer) in &answers {
-            if let Ok(answer) = answer
-                && answer.wall_ms > 0
+        for (id, response) in &responses {
+            if let Ok(response) = response
+                && response.wall_ms > 0
                 && others.contains(id)
             {
-                replica.clocks().set_member_clock(*id, answer.wall_ms);
+                replica.clocks().set_member_clock(*id, response.wall_ms);
             }
         }
         replica.node().check_clocks();
         let mut peers = replica.health().peers.lock();
         let mut silent = replica.health().silent.lock();
         peers.retain(|id, _| links.contains_key(id));
-        for (id, answer) in answers {
-            match answer {
-                Ok(answer) => {
+        for (id, response) in responses {
+            match response {
+                Ok(response) => {
                     silent.remove(&id);
-                    peers.insert(id, report_of(answer, applied));
+                    peers.insert(id, report_of(response, applied));
                 }
-                // Its last answer is still used for a while.
+                // The peer's last report remains valid until it expires.
                 Err(_) => {
                     silent.insert(id);
                 }
@@ -108,11 +108,11 @@ mod tests {
     #[test]
     fn a_leader_whose_entries_are_committed_has_its_quorum_whatever_it_said_before() {
         let (health, leader) = (ReplicaHealth::default(), MemberId(1));
-        let answer = HealthResponse {
+        let response = HealthResponse {
             leaderless: true,
             ..Default::default()
         };
-        health.peers.lock().insert(leader, report_of(answer, 7));
+        health.peers.lock().insert(leader, report_of(response, 7));
         assert!(health.is_leaderless(leader, 7));
         assert!(!health.is_leaderless(leader, 8));
     }

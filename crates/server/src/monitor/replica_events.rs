@@ -14,33 +14,33 @@ use super::{Host, Replica, outage, status};
 use crate::replica::health::REPORT_TTL;
 
 const INTERVAL: Duration = Duration::from_secs(1);
-/// An alarm is over when it has been off for this long. A new leader does not know at once of all that are on.
-const CALM: Duration = Duration::from_secs(60);
-/// In the place of a node id: the whole cluster.
+/// How long an alarm must be absent to count as cleared. A new leader needs time to learn of all active alarms.
+const CLEAR_DELAY: Duration = Duration::from_secs(60);
+/// The pseudo node ID of cluster-wide alarms.
 const CLUSTER: u64 = 0;
 
-/// Alarms that are on, or were until a moment ago, by node id and name. Each has its text, and when it was last seen.
+/// Active and recently active alarms, keyed by node ID and name, each with its message and when it was last seen.
 #[derive(Default)]
 struct RecentAlarms(BTreeMap<(u64, String), (String, Instant)>);
 
 impl RecentAlarms {
-    /// Those that the leader before has told of.
+    /// Starts with the alarms that the previous leader recorded.
     fn of_notes(notes: &[ReplicaNote], now: Instant) -> Self {
         let mut recent = Self::default();
         for note in notes {
             for alarm in &note.alarms {
-                recent.see(note.node_id, &alarm.name, &alarm.text, now);
+                recent.record(note.node_id, &alarm.name, &alarm.text, now);
             }
         }
         recent
     }
 
-    fn see(&mut self, node: u64, name: &str, text: &str, now: Instant) {
+    fn record(&mut self, node: u64, name: &str, text: &str, now: Instant) {
         let seen = (trail_text(text), now);
         self.0.insert((node, name.to_owned()), seen);
     }
 
-    /// Nobody knows whether the alarms of a silent replica are over.
+    /// Keeps the alarms of an unresponsive replica active, because it cannot report that they have cleared.
     fn keep(&mut self, node: u64, now: Instant) {
         for ((of, _), (_, seen)) in &mut self.0 {
             if *of == node {
@@ -51,17 +51,17 @@ impl RecentAlarms {
 
     fn of(&self, node: u64, now: Instant) -> Vec<AlarmNote> {
         let own = self.0.iter().filter(|((of, _), _)| *of == node);
-        let on = own.filter(|(_, (_, seen))| now.duration_since(*seen) < CALM);
-        on.map(|((_, name), (text, _))| AlarmNote {
+        let live = own.filter(|(_, (_, seen))| now.duration_since(*seen) < CLEAR_DELAY);
+        live.map(|((_, name), (text, _))| AlarmNote {
             name: name.clone(),
             text: text.clone(),
         })
         .collect()
     }
 
-    fn forget_old(&mut self, now: Instant) {
-        let is_on = |seen: Instant| now.duration_since(seen) < CALM;
-        self.0.retain(|_, (_, seen)| is_on(*seen));
+    fn remove_cleared(&mut self, now: Instant) {
+        let is_active = |seen: Instant| now.duration_since(seen) < CLEAR_DELAY;
+        self.0.retain(|_, (_, seen)| is_active(*seen));
     }
 }
 
@@ -72,20 +72,19 @@ pub(super) async fn watch(host: &Host, replica: &Replica) -> Infallible {
     loop {
         tick.tick().await;
         outage::observe(replica);
-        let led = replica.node().serving_term();
-        if led != term {
+        let serving = replica.node().serving_term();
+        if serving != term {
             let state = replica.node().state();
             alarms = RecentAlarms::of_notes(state.noted_replicas(), Instant::now());
-            term = led;
+            term = serving;
         }
         if term.is_none() {
             continue;
         }
-        let Some(replicas) = look(host, replica, &mut alarms) else {
+        let Some(replicas) = notes(host, replica, &mut alarms) else {
             continue;
         };
         let outage = outage::just_ended(replica);
-        // The next round tries again.
         if let Err(error) = replica
             .admin()
             .note_replicas(NoteReplicas { replicas, outage })
@@ -96,8 +95,8 @@ pub(super) async fn watch(host: &Host, replica: &Replica) -> Infallible {
     }
 }
 
-/// What this leader sees now; `None` while the members change.
-fn look(host: &Host, replica: &Replica, alarms: &mut RecentAlarms) -> Option<Vec<ReplicaNote>> {
+/// The leader's current view of the replicas; `None` during a membership change.
+fn notes(host: &Host, replica: &Replica, alarms: &mut RecentAlarms) -> Option<Vec<ReplicaNote>> {
     let consensus = replica.consensus();
     let group = consensus.membership_view().ok()?;
     if group.changing {
@@ -110,7 +109,7 @@ fn look(host: &Host, replica: &Replica, alarms: &mut RecentAlarms) -> Option<Vec
         } else {
             own.0
         };
-        alarms.see(node, alarm.name(), &text, now);
+        alarms.record(node, alarm.name(), &text, now);
     }
     let mut replicas = vec![ReplicaNote {
         node_id: CLUSTER,
@@ -121,7 +120,7 @@ fn look(host: &Host, replica: &Replica, alarms: &mut RecentAlarms) -> Option<Vec
         let release = if id == own {
             env!("CARGO_PKG_VERSION").to_owned()
         } else {
-            hear(replica, id, alarms, now)
+            merge_peer(replica, id, alarms, now)
         };
         replicas.push(ReplicaNote {
             node_id: id.0,
@@ -132,23 +131,24 @@ fn look(host: &Host, replica: &Replica, alarms: &mut RecentAlarms) -> Option<Vec
             silent: id != own && is_away(replica, id),
         });
     }
-    alarms.forget_old(now);
+    alarms.remove_cleared(now);
     Some(replicas)
 }
 
-/// Takes over what another replica has told of itself, and returns its release. What was known of a silent one stays.
-fn hear(replica: &Replica, id: MemberId, alarms: &mut RecentAlarms, now: Instant) -> String {
-    if let Some(heard) = replica.health().report_of(id) {
-        // A former leader's alarms include those of the cluster.
-        for alarm in heard
+/// Merges the alarms that another replica reports, and returns its release. An unresponsive replica keeps its last
+/// known alarms and release.
+fn merge_peer(replica: &Replica, id: MemberId, alarms: &mut RecentAlarms, now: Instant) -> String {
+    if let Some(report) = replica.health().report_of(id) {
+        // Skip a former leader that has not noticed its successor: its report includes cluster-wide alarms.
+        for alarm in report
             .response
             .alarms
             .iter()
-            .filter(|_| !heard.response.leading)
+            .filter(|_| !report.response.leading)
         {
-            alarms.see(id.0, &trail_text(&alarm.name), &alarm.text, now);
+            alarms.record(id.0, &trail_text(&alarm.name), &alarm.text, now);
         }
-        return trail_text(&heard.response.release);
+        return trail_text(&report.response.release);
     }
     alarms.keep(id.0, now);
     let state = replica.node().state();
@@ -157,7 +157,7 @@ fn hear(replica: &Replica, id: MemberId, alarms: &mut RecentAlarms, now: Instant
     known.map_or_else(String::new, |note| note.release.clone())
 }
 
-/// Whether another replica does not answer. While replicas start together, not all of them do yet.
+/// Whether another replica is unresponsive. False just after startup, when the others may still be starting too.
 fn is_away(replica: &Replica, id: MemberId) -> bool {
     replica.started_ago() >= REPORT_TTL && replica.health().is_away(id)
 }
@@ -177,16 +177,16 @@ mod tests {
             ..Default::default()
         };
         let mut alarms = RecentAlarms::of_notes(std::slice::from_ref(&note), Instant::now());
-        tokio::time::advance(CALM / 2).await;
+        tokio::time::advance(CLEAR_DELAY / 2).await;
         assert_eq!(alarms.of(2, Instant::now()), note.alarms);
         assert!(alarms.of(1, Instant::now()).is_empty());
-        // Its replica does not answer.
+        // Replica 2 stops responding.
         alarms.keep(2, Instant::now());
-        tokio::time::advance(CALM / 2).await;
+        tokio::time::advance(CLEAR_DELAY / 2).await;
         assert_eq!(alarms.of(2, Instant::now()), note.alarms);
-        tokio::time::advance(CALM / 2).await;
+        tokio::time::advance(CLEAR_DELAY / 2).await;
         assert!(alarms.of(2, Instant::now()).is_empty());
-        alarms.forget_old(Instant::now());
+        alarms.remove_cleared(Instant::now());
         assert!(alarms.0.is_empty());
     }
 }

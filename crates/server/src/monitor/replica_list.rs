@@ -8,10 +8,10 @@ use quorate_rpc::proto::quorate::peer::HealthResponse;
 use super::Monitor;
 use super::status::status;
 
-/// A replica that lacks more log entries than this may take seconds until it can confirm a write.
+/// A replica that is further behind than this many entries may need seconds before it can acknowledge a write.
 const LAG_MAX: u64 = 10_000;
 
-/// Why writes should not depend on a replica at the moment; none if they can.
+/// Why a replica cannot currently be relied on for a quorum; `None` if it is healthy.
 fn weakness(state: &ReplicaState, disk_low: bool) -> Option<String> {
     let node = state.node_id;
     if !state.answers {
@@ -28,7 +28,7 @@ fn weakness(state: &ReplicaState, disk_low: bool) -> Option<String> {
     }
 }
 
-/// Whether a replica can be stopped, and why. `weak` has the weakness of each voter.
+/// Whether a replica can be stopped, and why. `weak` holds the result of [`weakness`] for each voter.
 fn may_stop(node: u64, weak: &[(u64, Option<String>)]) -> (bool, String) {
     let quorum = weak.len() / 2 + 1;
     if weak.iter().all(|(voter, _)| *voter != node) {
@@ -54,33 +54,33 @@ fn may_stop(node: u64, weak: &[(u64, Option<String>)]) -> (bool, String) {
     (left >= quorum, reason)
 }
 
-/// What another replica has said last.
-fn other(answer: &HealthResponse, applied: u64) -> ReplicaState {
-    let alarms = answer.alarms.iter();
+/// Another replica's state, from its last health response. `applied` is this replica's applied index at that time.
+fn other(report: &HealthResponse, applied: u64) -> ReplicaState {
+    let alarms = report.alarms.iter();
     ReplicaState {
         answers: true,
-        etcd_address: answer.etcd_address.clone(),
-        role: answer.role.clone(),
-        leading: answer.leading,
-        release: answer.release.clone(),
-        applied_index: answer.applied_index,
-        lag: match answer.applied_index {
-            // An earlier release does not say it.
+        etcd_address: report.etcd_address.clone(),
+        role: report.role.clone(),
+        leading: report.leading,
+        release: report.release.clone(),
+        applied_index: report.applied_index,
+        lag: match report.applied_index {
+            // Earlier releases do not report their applied index.
             0 => 0,
             own => applied.saturating_sub(own),
         },
-        health: answer.health.clone(),
-        health_reason: answer.health_reason.clone(),
+        health: report.health.clone(),
+        health_reason: report.health_reason.clone(),
         alarms: alarms
             .map(|alarm| format!("{}: {}", alarm.name, alarm.text))
             .collect(),
-        disk_free_bytes: answer.disk_free_bytes,
-        memory_bytes: answer.memory_bytes,
+        disk_free_bytes: report.disk_free_bytes,
+        memory_bytes: report.memory_bytes,
         ..Default::default()
     }
 }
 
-/// This replica. `ahead` is the last log entry that any other has applied.
+/// This replica's state. `ahead` is the highest applied index among the other replicas.
 fn own(monitor: &Monitor, ahead: u64) -> ReplicaState {
     let status = status(&monitor.host);
     ReplicaState {
@@ -100,23 +100,23 @@ fn own(monitor: &Monitor, ahead: u64) -> ReplicaState {
     }
 }
 
-/// The answer to ListReplicas. There are none before this replica belongs to a cluster.
+/// Serves `ListReplicas`. The list is empty until this replica belongs to a cluster.
 pub(crate) fn list(monitor: &Monitor) -> ListReplicasResponse {
     let Some(replica) = monitor.host.replica() else {
         return ListReplicasResponse::default();
     };
     let consensus = replica.consensus();
     let own_id = consensus.node_id();
-    let told = replica.health().peer_reports();
-    let ahead = told.values().map(|(_, answer)| answer.applied_index).max();
+    let reports = replica.health().peer_reports();
+    let ahead = reports.values().map(|(_, it)| it.applied_index).max();
     let state_of = |id: MemberId| -> (ReplicaState, bool) {
         if id == own_id {
             let disk_low = !replica.health().has_disk_space();
             return (own(monitor, ahead.unwrap_or(0)), disk_low);
         }
-        let heard = told.get(&id);
-        match heard.filter(|_| !replica.health().is_silent(id)) {
-            Some((applied, answer)) => (other(answer, *applied), answer.disk_low),
+        let latest = reports.get(&id);
+        match latest.filter(|_| !replica.health().is_silent(id)) {
+            Some((applied, report)) => (other(report, *applied), report.disk_low),
             None => (ReplicaState::default(), false),
         }
     };

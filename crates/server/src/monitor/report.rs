@@ -7,58 +7,57 @@ use quorate_admin::alarm::Alarm;
 use quorate_rpc::health::ProbeReport;
 
 /// How long after its start a replica may look for the leader before that counts as a fault.
-const START: Duration = Duration::from_secs(5);
+const STARTUP_GRACE: Duration = Duration::from_secs(5);
 
-/// What a replica knows at one moment.
+/// The inputs from which a replica's health is derived.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Facts {
-    /// It was told to stop.
+    /// The replica is shutting down.
     pub stopping: bool,
-    /// It belongs to a cluster that was formed.
+    /// The replica belongs to a cluster that has been formed.
     pub formed: bool,
-    /// How long ago it began to take part in it.
+    /// The time since the replica started as a member of that cluster.
     pub started_ago: Duration,
-    /// Time since somebody was last known to serve as the leader; `None` if nobody was since this replica started.
+    /// The time since a leader was last known to be serving; `None` if there has been none since this replica started.
     pub served_ago: Option<Duration>,
-    /// Time without a leader that an ordinary election explains.
-    pub patience: Duration,
-    /// How many replicas have a vote.
+    /// How long an ordinary election may leave the cluster without a leader.
+    pub grace: Duration,
     pub voters: usize,
-    /// How many of them answer, this one among them.
-    pub answering: usize,
-    /// Everything is applied here that was committed when a leader was first heard from.
+    /// The number of voters that respond, including this replica if it is a voter.
+    pub reachable: usize,
+    /// The replica has applied everything that was committed when it first heard from a leader.
     pub caught_up: bool,
-    /// The leader's entries wait too long for a majority to write them.
+    /// The leader's entries have waited too long for a majority to write them.
     pub stalled: bool,
-    /// Why it cannot send requests to the leader, although it hears from it.
+    /// Why the replica cannot send requests to the leader, although it receives the leader's messages.
     pub leader_problem: Option<String>,
 }
 
-/// Whether calls are served through a replica, and why not.
+/// Whether a replica serves requests, and if not, why.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Condition {
-    /// It serves, or forwards calls to the leader.
+    /// The replica serves requests or forwards them to the leader.
     Ready,
-    /// It was told to stop. It still serves whoever asks, until others can go on without it.
+    /// The replica is shutting down. It still serves requests until the others can continue without it.
     Stopping,
-    /// It belongs to no cluster.
+    /// The replica belongs to no cluster.
     WaitingForInit,
-    /// It was started a moment ago and looks for the leader.
+    /// The replica has just started and is looking for the leader.
     Starting,
-    /// So few replicas answer that none can lead.
+    /// Too few voters respond to elect a leader.
     NoQuorum,
-    /// Nobody serves as the leader, though enough replicas answer.
+    /// There is no active leader, although a quorum responds.
     NoLeader,
     /// There is a leader, but this replica cannot forward requests to it.
     LeaderUnreachable,
-    /// It lacks what was committed while it was away.
+    /// The replica is still applying entries that were committed while it was down.
     CatchingUp,
-    /// There is a leader, but no majority writes its entries: no write is acknowledged.
+    /// There is a leader, but no majority writes its entries, so no write is acknowledged.
     Stalled,
 }
 
 impl Condition {
-    /// Its name for people and scripts.
+    /// The name in the status and in probe responses.
     pub fn name(self) -> &'static str {
         match self {
             Self::Ready => "ready",
@@ -77,21 +76,20 @@ impl Condition {
 /// The health of a replica.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HealthReport {
-    /// Whether it serves.
     pub condition: Condition,
-    /// Why not, and what to do; empty when it does.
+    /// Why the replica is not ready, and what to do; empty if it is ready.
     pub reason: String,
-    /// Whether somebody serves as the leader, as far as is known here.
+    /// Whether this replica knows of an active leader.
     pub has_leader: bool,
-    /// Problems that need attention even while it serves.
+    /// Problems that need attention even if the replica is ready.
     pub alarms: Vec<(Alarm, String)>,
 }
 
 /// Derives the health from the facts. The caller adds the alarms.
 pub fn report(facts: Facts) -> HealthReport {
     let quorum = facts.voters / 2 + 1;
-    let is_served = facts.served_ago.is_some_and(|ago| ago <= facts.patience);
-    let is_new = facts.served_ago.is_none() && facts.started_ago <= START;
+    let is_served = facts.served_ago.is_some_and(|ago| ago <= facts.grace);
+    let is_new = facts.served_ago.is_none() && facts.started_ago <= STARTUP_GRACE;
     let condition = if facts.stopping {
         Condition::Stopping
     } else if !facts.formed {
@@ -100,7 +98,7 @@ pub fn report(facts: Facts) -> HealthReport {
         Condition::Starting
     } else if !is_served && facts.leader_problem.is_some() {
         Condition::LeaderUnreachable
-    } else if !is_served && facts.answering < quorum {
+    } else if !is_served && facts.reachable < quorum {
         Condition::NoQuorum
     } else if !is_served {
         Condition::NoLeader
@@ -125,7 +123,7 @@ pub fn report(facts: Facts) -> HealthReport {
         Condition::NoQuorum => format!(
             "{} of {} voters are reachable and a quorum needs {quorum}: start the others, or check the network \
              between them. If they are lost permanently, stop this replica and run `quorate recover`",
-            facts.answering, facts.voters
+            facts.reachable, facts.voters
         ),
         Condition::NoLeader => {
             "there is no leader; an election is in progress".to_owned()
@@ -147,7 +145,7 @@ pub fn report(facts: Facts) -> HealthReport {
 }
 
 impl HealthReport {
-    /// The same for a replica that could serve, but does not admit every client yet.
+    /// Downgrades the report of a replica that could serve, but whose ports do not accept all clients yet.
     pub(crate) fn opening(self) -> Self {
         Self {
             condition: Condition::Starting,
@@ -156,7 +154,6 @@ impl HealthReport {
         }
     }
 
-    /// Whether callers are served through this replica.
     pub fn is_ready(&self) -> bool {
         self.condition == Condition::Ready
     }
@@ -169,7 +166,7 @@ impl HealthReport {
             .collect()
     }
 
-    /// The same for probes.
+    /// Converts the report into the form that the health probes return.
     pub fn probe(&self) -> ProbeReport {
         let problem = || format!("{}: {}", self.condition.name(), self.reason);
         ProbeReport {
@@ -189,11 +186,11 @@ mod tests {
         Facts {
             stopping: false,
             formed: true,
-            started_ago: START * 2,
+            started_ago: STARTUP_GRACE * 2,
             served_ago: Some(Duration::ZERO),
-            patience: PATIENCE,
+            grace: PATIENCE,
             voters: 3,
-            answering: 3,
+            reachable: 3,
             caught_up: true,
             stalled: false,
             leader_problem: None,
@@ -228,34 +225,34 @@ mod tests {
         assert_eq!(condition(cut_off), Condition::LeaderUnreachable);
         let alone = |served_ago| {
             condition(|f| {
-                f.answering = 1;
+                f.reachable = 1;
                 f.served_ago = served_ago;
             })
         };
         assert_eq!(alone(Some(silent)), Condition::NoQuorum);
         assert_eq!(alone(None), Condition::NoQuorum);
-        // The leader may answer although its health did not arrive in time.
+        // The leader may be serving even though its health response did not arrive in time.
         assert_eq!(alone(Some(Duration::ZERO)), Condition::Ready);
     }
 
     #[test]
     fn a_replica_that_starts_or_stops_is_not_at_fault() {
-        let new = |served_ago, answering| {
+        let new = |served_ago, reachable| {
             condition(|f| {
-                (f.served_ago, f.answering) = (served_ago, answering);
-                f.started_ago = START;
+                (f.served_ago, f.reachable) = (served_ago, reachable);
+                f.started_ago = STARTUP_GRACE;
             })
         };
         assert_eq!(new(None, 1), Condition::Starting);
         assert_eq!(new(Some(Duration::ZERO), 3), Condition::Ready);
-        // It has found a leader and lost it.
+        // The replica found a leader and then lost it.
         assert_eq!(new(Some(PATIENCE * 2), 1), Condition::NoQuorum);
 
         let mut facts = well();
         facts.stopping = true;
         let stopping = report(facts);
         assert_eq!(stopping.condition, Condition::Stopping);
-        // A leader that hands over still counts as the leader.
+        // A leader that is transferring leadership still counts as the leader.
         assert!(stopping.has_leader && !stopping.is_ready());
     }
 

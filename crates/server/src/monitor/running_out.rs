@@ -13,12 +13,12 @@ use tonic::Status;
 use super::Monitor;
 use crate::replica::Replica;
 
-/// What runs out at this replica.
+/// The upcoming deadlines of this replica's disk and certificates.
 pub(crate) fn here(monitor: &Monitor, replica: &Replica, now_ms: u64) -> Vec<RunningOut> {
     let node = replica.identity().node_id.0;
     let credentials = monitor.host.security().credentials();
     let certificates = credentials.iter().flat_map(TlsCredentials::certificates);
-    // Both ports may have the same ones.
+    // The ports may share certificates.
     let mut seen = BTreeSet::new();
     let certificates = certificates.filter(|it| seen.insert((it.file.clone(), it.name.clone())));
     let certificates = certificates.filter_map(|it| certificate(&it, node, now_ms));
@@ -50,7 +50,7 @@ fn certificate(certificate: &Certificate, node: u64, now_ms: u64) -> Option<Runn
     })
 }
 
-/// The disk of the data folder, once it is nearly full or will be soon.
+/// Reports the data directory's disk if it is nearly full or will be soon.
 fn disk(monitor: &Monitor, replica: &Replica, now_ms: u64) -> Option<RunningOut> {
     let node = replica.identity().node_id.0;
     let folder = monitor.host.data_dir().path().display().to_string();
@@ -58,7 +58,7 @@ fn disk(monitor: &Monitor, replica: &Replica, now_ms: u64) -> Option<RunningOut>
     if !replica.health().has_disk_space() {
         let left = bytes(free);
         let text = format!("the disk of {folder} at replica {node} is nearly full: {left} left");
-        // Nobody knows since when.
+        // The time at which the disk filled up is unknown, so use a deadline that has just passed.
         let at_ms = now_ms.saturating_sub(1);
         return Some(Deadline { at_ms, now_ms }.entry("disk", node, folder, text));
     }
@@ -77,10 +77,10 @@ fn disk(monitor: &Monitor, replica: &Replica, now_ms: u64) -> Option<RunningOut>
     })
 }
 
-/// What runs out in the whole cluster, the most urgent first. Only operators are told of tokens.
+/// Lists the deadlines of the whole cluster, most urgent first. Tokens are included only if `for_operators` is set.
 ///
 /// # Errors
-/// This replica does not lead, or belongs to no cluster.
+/// This replica belongs to no cluster, or the read needs the leader and this replica is not the leader.
 pub(crate) async fn list(
     monitor: &Monitor,
     for_operators: bool,
@@ -98,8 +98,8 @@ pub(crate) async fn list(
         .running_out(for_operators, snapshots, consistency);
     let mut running_out = of_cluster.await.map_err(|error| error.to_grpc())?;
     running_out.extend(monitor.history.latest().running_out.iter().cloned());
-    for (_, answer) in replica.health().peer_reports().into_values() {
-        running_out.extend(answer.running_out.iter().cloned());
+    for (_, report) in replica.health().peer_reports().into_values() {
+        running_out.extend(report.running_out.iter().cloned());
     }
     running_out.sort_by(|one, other| (one.at_ms, &one.text).cmp(&(other.at_ms, &other.text)));
     Ok(ListRunningOutResponse { running_out })

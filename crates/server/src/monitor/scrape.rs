@@ -14,9 +14,9 @@ use crate::replica::Replica;
 /// All metrics of this replica, in Prometheus's text format.
 ///
 /// # Errors
-/// Collecting them panicked, or the replica is stopping.
+/// Collecting the metrics panicked, or the replica is stopping.
 pub(crate) async fn all_metrics(monitor: Arc<Monitor>) -> Result<String, JoinError> {
-    // This scans the whole state, which Raft's threads must not wait for.
+    // Collecting scans the whole state, so it must not run on Raft's threads.
     let runtime = monitor.host.threads().requests.clone();
     AbortOnDropHandle::new(runtime.spawn_blocking(move || text(&monitor))).await
 }
@@ -39,7 +39,7 @@ fn text(monitor: &Monitor) -> String {
     }
 }
 
-/// The metrics about the whole cluster. They have a temporary recorder, so that their series vanish with the leadership.
+/// Renders the cluster-wide metrics. They use a temporary recorder, so their series disappear when leadership is lost.
 fn leader_text(replica: &Replica) -> String {
     let recorder = PrometheusBuilder::new().build_recorder();
     let flushes = with_local_recorder(&recorder, || {

@@ -1,5 +1,5 @@
-//! Compares the settings of the replicas. The leader's settings apply, so a difference changes the cluster's behavior at
-//! the next failover.
+//! Compares the settings of the replicas. The leader's settings apply, so a difference changes the cluster's behavior
+//! at the next failover.
 
 use std::collections::{BTreeMap, HashMap};
 use std::convert::Infallible;
@@ -13,14 +13,14 @@ use super::{Host, Replica};
 use crate::config::{KEYS, Key};
 
 const INTERVAL: Duration = Duration::from_secs(1);
-/// How long a setting may differ without an alarm: while it is reloaded, or during a rolling restart.
+/// How long a setting may differ without an alarm: long enough for a reload, or for a rolling restart if it needs one.
 const RELOAD_TIME: Duration = Duration::from_secs(10);
 const RESTART_TIME: Duration = Duration::from_secs(1800);
 
-/// Each setting that differs between the replicas that respond, with a text that has its values.
+/// The settings that differ between the responding replicas, each with a message that lists the values.
 pub(crate) fn differing_settings(host: &Host, replica: &Replica) -> Vec<(&'static Key, String)> {
-    let (own, told) = (host.settings().shared(), replica.health().peer_reports());
-    let others = told
+    let (own, reports) = (host.settings().shared(), replica.health().peer_reports());
+    let others = reports
         .iter()
         .filter_map(|(id, (_, it))| Some((id.0, &it.settings.as_ref()?.values)));
     let mut replicas: BTreeMap<u64, &HashMap<String, String>> = others.collect();

@@ -14,15 +14,15 @@ use tonic::Status;
 use super::{Monitor, Replica};
 
 const INTERVAL: Duration = Duration::from_secs(2);
-/// Time between two rewrites of the tables, unless the disk is nearly full.
+/// The minimum interval between rewrites of the tables, unless the disk is nearly full.
 const REWRITE_PAUSE: Duration = Duration::from_secs(60);
 /// Smaller amounts of deleted keys are left to RocksDB.
 const FREED_BYTES_MIN: u64 = 1 << 20;
-/// A snapshot is replaced if it is larger than the state by half, and by this much.
+/// A snapshot is replaced once it exceeds 1.5 times the size of the state by this many bytes.
 const SNAPSHOT_EXCESS_BYTES: u64 = 8 << 20;
 /// Free disk space that a flush and a new snapshot need.
 const HEADROOM_BYTES: u64 = 16 << 20;
-/// The log is shortened to this size after a rewrite.
+/// The Raft log is purged down to this size after a rewrite.
 const LOG_KEPT_BYTES: u64 = 16 << 20;
 /// How long followers and the log archive have to read entries before they are purged.
 const PURGE_DELAY: Duration = Duration::from_secs(10);
@@ -31,16 +31,16 @@ const DEFRAGMENT_WAITS: [Duration; 2] = [Duration::from_secs(60), Duration::from
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The smallest block cache.
 const CACHE_BYTES_MIN: u64 = 16 << 20;
-/// Cache for the row of a key besides the key and its value, and for the rows of a segment.
+/// The block cache needed per key, in addition to the key and value, and per segment.
 const KEY_CACHE_BYTES: u64 = 100;
 const SEGMENT_CACHE_BYTES: u64 = 1 << 10;
 
-/// What has happened since the tables were last rewritten. It is locked during a rewrite.
+/// The bookkeeping that decides when to rewrite the tables and purge the log. It is locked during a rewrite.
 #[derive(Debug, Default)]
 pub(super) struct Reclaimed {
-    /// The most bytes that keys and their history have had.
+    /// The peak size of the keys and their history since the last rewrite.
     peak_bytes: u64,
-    /// When that rewrite was, and up to which revision history was deleted then.
+    /// The time of the last rewrite, and the revision up to which history had been deleted by then.
     last: Option<(Instant, i64)>,
     /// The log index up to which entries are to be purged, and when.
     purge: Option<(u64, Instant)>,
@@ -54,10 +54,10 @@ impl Reclaimed {
     /// Whether a rewrite is worth its cost, which grows with the bytes that remain.
     fn is_due(&self, head: &Head, has_disk_space: bool) -> bool {
         let freed = self.peak_bytes.saturating_sub(held_bytes(head));
-        let is_rested = self
+        let is_cooled_down = self
             .last
             .is_none_or(|(at, _)| at.elapsed() >= REWRITE_PAUSE);
-        let is_worth = !has_disk_space || (is_rested && freed >= self.peak_bytes / 4);
+        let is_worth = !has_disk_space || (is_cooled_down && freed >= self.peak_bytes / 4);
         is_trimmed(head) && freed >= FREED_BYTES_MIN && is_worth
     }
 
@@ -97,7 +97,7 @@ fn is_snapshot_wasteful(replica: &Replica) -> bool {
     store.snapshot_bytes() > store.disk_bytes() * 3 / 2 + SNAPSHOT_EXCESS_BYTES
 }
 
-/// Reclaims the space of all history that is compacted, at once.
+/// Serves etcd's `Defragment`: immediately reclaims the disk space of all compacted history.
 ///
 /// # Errors
 /// The disk is too full or has failed, or compacted history is still being deleted.
@@ -115,7 +115,7 @@ pub(crate) async fn defragment(monitor: &Monitor) -> Result<(), Status> {
     timeout(for_history, deleted).await.map_err(late)?;
     let mut reclaimed = monitor.reclaimed.lock().await;
     let head = head()?;
-    // Any reader may ask, so it must cost nothing when there is nothing to gain.
+    // Any client with read access may request this, so skip the rewrite if it would free nothing.
     let has_freed = reclaimed
         .last
         .is_none_or(|(_, trimmed)| trimmed < head.trimmed);
@@ -130,12 +130,12 @@ pub(crate) async fn defragment(monitor: &Monitor) -> Result<(), Status> {
             sleep(POLL_INTERVAL).await;
         }
     };
-    // A snapshot that has the last entry is replaced only after the next one.
+    // A snapshot that includes the last entry cannot be replaced until another is written, so a timeout is no error.
     let _ = timeout(for_snapshot, replaced).await;
     Ok(())
 }
 
-/// The end of the low-disk message, if MVCC history is larger than the keys.
+/// A suffix for the `disk-low` message, if MVCC history is larger than the live keys.
 pub(super) fn large_history(replica: &Replica) -> Option<String> {
     let head = replica.etcd().head().ok()?;
     (head.past_bytes > head.live_bytes.max(LOG_KEPT_BYTES)).then(|| {
@@ -176,7 +176,7 @@ pub(super) async fn watch(monitor: &Monitor, replica: &Replica) -> Infallible {
             continue;
         };
         let segments = replica.node().state().counts().segments as u64;
-        // Twice the rows that are read again and again. History would fill a larger cache over hours.
+        // Size the cache at twice the frequently read rows. A larger cache would only fill up with history.
         let rows_bytes =
             head.live_bytes + head.keys * KEY_CACHE_BYTES + segments * SEGMENT_CACHE_BYTES;
         let cache_bytes = rows_bytes.saturating_mul(2).max(CACHE_BYTES_MIN);

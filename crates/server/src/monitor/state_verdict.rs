@@ -3,19 +3,18 @@
 
 use quorate_raft_store::StateMark;
 
-/// What a comparison shows, the worst last.
+/// The result of a comparison, ordered from best to worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum StateVerdict {
-    /// No digests differ, as far as there are any to compare.
+    /// No digests differ, or there are none to compare.
     Agreed,
     /// Another replica differs at this index, but no majority agrees against this one.
     Disputed(u64),
-    /// A majority of the voters agrees on another state at this index.
+    /// A majority of the voters agrees on a different state at this index.
     Outvoted(u64),
 }
 
-/// Compares this replica's marks with those of the other voters, of which `quorum` are a majority of
-/// all.
+/// Compares this replica's digests with those of the other voters. `quorum` is the size of a majority of all voters.
 pub fn verdict(own: &[StateMark], others: &[Vec<StateMark>], quorum: usize) -> StateVerdict {
     let mut found = StateVerdict::Agreed;
     for mark in own {
@@ -40,7 +39,7 @@ pub fn verdict(own: &[StateMark], others: &[Vec<StateMark>], quorum: usize) -> S
 mod tests {
     use super::*;
 
-    /// Marks at 256, 512 … with these digests; 0 leaves one out.
+    /// Marks at the indexes 256, 512 … with these digests. A digest of 0 omits the mark.
     fn marks(digests: &[u8]) -> Vec<StateMark> {
         digests
             .iter()

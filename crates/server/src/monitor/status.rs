@@ -26,7 +26,7 @@ pub(crate) fn health(host: &Host) -> HealthReport {
     report
 }
 
-/// The same without alarms, which need the state lock, and whether or not its ports admit clients yet.
+/// This replica's health without the alarms, which need the state lock. Ignores whether the ports are open yet.
 pub(crate) fn health_without_alarms(host: &Host) -> HealthReport {
     let mut report = report(facts(host));
     if report.condition == Condition::WaitingForInit
@@ -37,7 +37,7 @@ pub(crate) fn health_without_alarms(host: &Host) -> HealthReport {
     report
 }
 
-/// The status, as this replica sees it.
+/// Builds the `Status` response from this replica's local view.
 pub(crate) fn status(host: &Host) -> StatusResponse {
     let health = health(host);
     let mut status = match host.replica() {
@@ -132,7 +132,7 @@ fn member_status(replica: &Replica) -> StatusResponse {
     }
 }
 
-/// What is known of this process at the moment, for [`report()`].
+/// Collects the inputs of [`report()`].
 fn facts(host: &Host) -> Facts {
     let election = host.timing().election_max;
     let mut facts = Facts {
@@ -140,10 +140,10 @@ fn facts(host: &Host) -> Facts {
         formed: false,
         started_ago: Duration::ZERO,
         served_ago: None,
-        // An election, and the time the new leader takes to begin.
-        patience: election * 3 / 2,
+        // One election, plus the time that the new leader needs to start serving.
+        grace: election * 3 / 2,
         voters: 0,
-        answering: 0,
+        reachable: 0,
         caught_up: false,
         stalled: false,
         leader_problem: None,
@@ -154,10 +154,10 @@ fn facts(host: &Host) -> Facts {
     let consensus = replica.consensus();
     let others = consensus.other_voters();
     let own = usize::from(consensus.is_voter());
-    let answering = others.iter().filter(|voter| {
+    let reachable = others.iter().filter(|voter| {
         !replica.health().is_silent(voter.id) && replica.links().connected(voter.id).is_ok()
     });
-    facts.answering = own + answering.count();
+    facts.reachable = own + reachable.count();
     facts.voters = own + others.len();
     facts.formed = consensus.is_initialized();
     facts.started_ago = replica.started_ago();
@@ -168,7 +168,7 @@ fn facts(host: &Host) -> Facts {
     facts
 }
 
-/// The alarms that are raised.
+/// All active alarms of this replica. On the leader, they include the cluster-wide alarms.
 fn alarms(host: &Host) -> Vec<(Alarm, String)> {
     let mut alarms = host.alarms().on();
     alarms.extend(panicked());
@@ -196,7 +196,7 @@ fn alarms(host: &Host) -> Vec<(Alarm, String)> {
     alarms
 }
 
-/// Alarms about the disks.
+/// The alarms `disk-low`, `disk-slow` and `read-only`, if they are active.
 pub(super) fn disk_alarms(replica: &Replica) -> Vec<(Alarm, String)> {
     let disk = replica.health().disk();
     let mut alarms = Vec::new();
@@ -216,7 +216,7 @@ pub(super) fn disk_alarms(replica: &Replica) -> Vec<(Alarm, String)> {
     alarms
 }
 
-/// Background tasks that panicked recently.
+/// The alarm for background tasks that panicked recently.
 fn panicked() -> Option<(Alarm, String)> {
     let tasks: Vec<String> = quorate_runtime::tasks::recent_panics()
         .into_iter()
@@ -230,7 +230,7 @@ fn panicked() -> Option<(Alarm, String)> {
     (!tasks.is_empty()).then(|| (Alarm::Task, tasks.join("; ")))
 }
 
-/// The cluster-wide alarms, if this replica is the leader.
+/// The cluster-wide backup alarms, which only the leader has.
 fn backup_alarms(replica: &Replica) -> impl Iterator<Item = (Alarm, String)> {
     let alarms = replica.backup().alarms();
     let all = [

@@ -17,9 +17,9 @@ use crate::metrics;
 use crate::replica::disk::is_slow;
 
 const INTERVAL: Duration = Duration::from_millis(100);
-/// Time between two syncs that only test whether a slow disk is quick again.
+/// The interval between probe syncs, which test whether a slow disk has recovered.
 const PROBE_INTERVAL: Duration = Duration::from_millis(500);
-/// Time between two attempts to hand leadership over.
+/// The interval between attempts to transfer leadership.
 const HAND_OVER_INTERVAL: Duration = Duration::from_secs(3);
 
 pub(super) async fn watch(monitor: &Monitor, replica: &Arc<Replica>) -> Infallible {
@@ -31,10 +31,10 @@ pub(super) async fn watch(monitor: &Monitor, replica: &Arc<Replica>) -> Infallib
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
         tick.tick().await;
-        if look_at_syncs(&monitor.host, replica) && probed.elapsed() >= PROBE_INTERVAL {
+        if check_syncs(&monitor.host, replica) && probed.elapsed() >= PROBE_INTERVAL {
             probed = Instant::now();
             let log = replica.log().clone();
-            // A failure stops the log, and with it the member.
+            // The result can be ignored: a failed sync stops the log, and with it the replica.
             tokio::spawn(quorate_runtime::tasks::run_once("disk-probe", async move {
                 log.probe().await
             }));
@@ -55,31 +55,31 @@ pub(super) async fn watch(monitor: &Monitor, replica: &Arc<Replica>) -> Infallib
             running.is_finished() && started.elapsed() >= HAND_OVER_INTERVAL
         });
         if let Some(successor) = duty.hand_over.filter(|_| is_due) {
-            let way = make_way(monitor.membership.clone(), replica.clone(), successor);
-            let running = tokio::spawn(quorate_runtime::tasks::run_once("hand-over", way));
+            let task = step_down(monitor.membership.clone(), replica.clone(), successor);
+            let running = tokio::spawn(quorate_runtime::tasks::run_once("hand-over", task));
             hand_over = Some((Instant::now(), running));
         }
     }
 }
 
-/// Whether the disk is slow and no sync is under way that would show a change.
-fn look_at_syncs(host: &Host, replica: &Replica) -> bool {
+/// Updates the slow-disk flag. Returns whether a probe is needed: the disk is slow and no sync is in progress.
+fn check_syncs(host: &Host, replica: &Replica) -> bool {
     let Some(syncs) = replica.log().sync_times() else {
         return false;
     };
     let slow = &replica.health().slow;
-    let was = slow.load(Ordering::Relaxed);
-    let is = is_slow(was, &syncs, host.config().disk.slow_sync);
-    if is != was {
-        slow.store(is, Ordering::Relaxed);
-        metrics::disk_slow(is);
-        if is {
+    let was_slow = slow.load(Ordering::Relaxed);
+    let now_slow = is_slow(was_slow, &syncs, host.config().disk.slow_sync);
+    if now_slow != was_slow {
+        slow.store(now_slow, Ordering::Relaxed);
+        metrics::disk_slow(now_slow);
+        if now_slow {
             tracing::warn!(?syncs, "disk-slow: WAL syncs are slow");
         } else {
             tracing::info!("disk-slow cleared");
         }
     }
-    is && syncs.under_way.is_none()
+    now_slow && syncs.under_way.is_none()
 }
 
 fn outlook(replica: &Replica) -> Outlook {
@@ -87,7 +87,7 @@ fn outlook(replica: &Replica) -> Outlook {
     let health = replica.health();
     let peers = consensus.other_voters().into_iter().map(|voter| Peer {
         id: voter.id,
-        disk: health.report_of(voter.id).map(|heard| heard.disk),
+        disk: health.report_of(voter.id).map(|report| report.disk),
         matched: voter.matched,
     });
     Outlook {
@@ -101,8 +101,9 @@ fn outlook(replica: &Replica) -> Outlook {
     }
 }
 
-async fn make_way(members: Arc<Membership>, replica: Arc<Replica>, successor: MemberId) {
-    // An election needs the disks of a quorum. If it had to wait for this one, nobody would renew leases meanwhile.
+async fn step_down(members: Arc<Membership>, replica: Arc<Replica>, successor: MemberId) {
+    // An election needs disk writes on a quorum. If it had to wait for this slow disk, there would be no leader to
+    // renew leases in the meantime.
     let consensus = replica.consensus();
     if replica.health().disk().slow && !consensus.wait_dispensable(HAND_OVER_INTERVAL).await {
         return;

@@ -6,18 +6,17 @@ use quorate_raft_store::MemberId;
 
 use crate::replica::disk::DiskState;
 
-/// How long a replica with an unfit disk leaves an election to the others. They may lack entries that it has;
-/// then it must stand for election after all.
+/// How long a replica with a slow or nearly full disk refrains from campaigning. It must campaign eventually, because
+/// the other voters may lack entries that it has.
 const ABSTENTION: Duration = Duration::from_secs(3);
 
 /// Another voter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Peer {
-    /// Its id.
     pub id: MemberId,
-    /// Its disk; `None` when it has not answered for a while.
+    /// `None` if the voter has not responded recently.
     pub disk: Option<DiskState>,
-    /// Index up to which the leader knows its log to be equal; 0 elsewhere.
+    /// The voter's Raft match index; 0 unless this replica is the leader.
     pub matched: u64,
 }
 
@@ -27,39 +26,33 @@ impl Peer {
     }
 }
 
-/// What a replica knows when it decides.
+/// The inputs of [`duty`]: the state of this replica and of the other voters.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Outlook {
-    /// This replica.
     pub id: MemberId,
-    /// Its disk.
     pub disk: DiskState,
-    /// Its disk is full and the reserve used up.
+    /// The disk is full, and the reserve is used up.
     pub out: bool,
-    /// Whether it has a vote.
     pub voter: bool,
-    /// Whether it leads.
     pub leads: bool,
     /// How long there has been no leader.
     pub leaderless: Duration,
-    /// The other voters.
     pub peers: Vec<Peer>,
 }
 
 /// What a replica should do.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Duty {
-    /// Stand for election.
+    /// Whether to campaign in elections.
     pub campaign: bool,
-    /// Hand leadership to this one.
+    /// The voter to transfer leadership to.
     pub hand_over: Option<MemberId>,
-    /// Take new entries of the log.
+    /// Whether to accept new log entries.
     pub accepts_entries: bool,
-    /// Take no writes, for this reason.
+    /// If set, the reason to reject writes.
     pub read_only: Option<String>,
 }
 
-/// Decides what a replica should do.
 pub fn duty(outlook: &Outlook) -> Duty {
     let Outlook { disk, peers, .. } = outlook;
     let successor = peers
@@ -67,19 +60,20 @@ pub fn duty(outlook: &Outlook) -> Duty {
         .filter(|peer| peer.is_fit())
         .max_by_key(|peer| (peer.matched, std::cmp::Reverse(peer.id)));
     let read_only = read_only(outlook);
-    let others_with_room = peers
+    let others_with_space = peers
         .iter()
         .filter(|peer| has_disk_space(peer.disk))
         .count();
     Duty {
         campaign: disk.is_fit() || successor.is_none() || outlook.leaderless >= ABSTENTION,
-        // While no writes are taken, a leader with a full disk is as good as any other, and an election would
-        // write.
+        // While writes are rejected, a leader with a full disk is as good as any other, and an election needs disk
+        // writes itself.
         hand_over: successor
             .filter(|_| outlook.leads && !disk.is_fit() && read_only.is_none())
             .map(|peer| peer.id),
-        // Without this replica the others could commit nothing, not even a new leader's first entry.
-        accepts_entries: !outlook.out || others_with_room < quorum(outlook),
+        // Even with a full disk, accept entries if the others cannot commit without this replica. Otherwise not even a
+        // new leader's first entry would commit.
+        accepts_entries: !outlook.out || others_with_space < quorum(outlook),
         read_only,
     }
 }
@@ -92,7 +86,7 @@ fn quorum(outlook: &Outlook) -> usize {
     (outlook.peers.len() + usize::from(outlook.voter)) / 2 + 1
 }
 
-/// Why no writes can be taken: some disks are nearly full, and no quorum is known to have room.
+/// The reason to reject writes, if some disks are nearly full and no quorum is known to have enough space.
 fn read_only(outlook: &Outlook) -> Option<String> {
     let own = outlook.voter.then_some((outlook.id, Some(outlook.disk)));
     let voters = || {
@@ -103,8 +97,8 @@ fn read_only(outlook: &Outlook) -> Option<String> {
         .filter_map(|(id, disk)| Some((id, disk.filter(|disk| disk.low)?)))
         .map(|(id, disk)| format!("replica {id} has {} MiB left", disk.free_bytes >> 20))
         .collect();
-    let with_room = voters().filter(|(_, disk)| has_disk_space(*disk)).count();
-    if low.is_empty() || with_room >= quorum(outlook) {
+    let with_space = voters().filter(|(_, disk)| has_disk_space(*disk)).count();
+    if low.is_empty() || with_space >= quorum(outlook) {
         return None;
     }
     Some(format!(
@@ -131,7 +125,7 @@ mod tests {
         free_bytes: 64 << 20,
     };
 
-    /// Replica 1 with others 2, 3 …, each further in the log than the one before.
+    /// The view of replica 1. Its peers are numbered from 2, and each has a longer log than the previous one.
     fn outlook(disk: DiskState, others: &[Option<DiskState>]) -> Outlook {
         let peers = others.iter().zip(2..).map(|(disk, id)| Peer {
             id: MemberId(id),

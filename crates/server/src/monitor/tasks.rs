@@ -36,11 +36,12 @@ async fn in_background(
     }
 }
 
-/// Checks the member that this process is, or becomes, until it must go out of service. Returns why.
+/// Waits until this process is a cluster member, then monitors it until it must go out of service. Returns the reason.
 pub(crate) async fn run(monitor: &Arc<Monitor>) -> String {
     let (host, members) = (&monitor.host, &monitor.membership);
     let replica = tokio::select! {
-        // A member, above all that of a drill, does not look at the target.
+        // Biased, so that an existing member, especially in a drill cluster, never runs the check for an existing
+        // backup.
         biased;
         replica = host.wait_replica() => replica,
         never = existing_backup::watch(host) => match never {},

@@ -1,4 +1,4 @@
-//! Static bootstrap: replicas with the same `quorate.cluster.initial` form a cluster by themselves.
+//! Static bootstrap: replicas with the same `quorate.cluster.initial` form a cluster automatically.
 //!
 //! The member with the lowest peer address forms it, and only after every member has responded that it is in no
 //! cluster. A majority is not enough: two replicas that lost their disks could otherwise form a second cluster while
@@ -14,10 +14,9 @@ use quorate_rpc::proto::quorate::admin::Replica;
 use quorate_rpc::proto::quorate::peer::HelloResponse;
 use tonic::Status;
 
-use super::CALL_TIMEOUT;
+use super::RPC_TIMEOUT;
 use crate::replica::host::Host;
 
-/// Time between two attempts.
 const INTERVAL: Duration = Duration::from_millis(250);
 
 /// Tries to form the initial cluster until this replica is a member of one.
@@ -38,7 +37,7 @@ async fn attempt(host: &Arc<Host>) -> Result<(), String> {
     let (initial, own) = (&config.initial_cluster, config.peer_addr());
     let others = initial.members.iter().filter(|address| **address != own);
     let hello = async |address: &String| {
-        let response = peer::hello(address, host.options(), CALL_TIMEOUT).await;
+        let response = peer::hello(address, host.options(), RPC_TIMEOUT).await;
         (address.clone(), response)
     };
     let responses: Vec<(String, Result<HelloResponse, Status>)> = join_all(others.map(hello)).await;
@@ -46,7 +45,7 @@ async fn attempt(host: &Arc<Host>) -> Result<(), String> {
         .iter()
         .filter_map(|(_, response)| response.as_ref().ok());
     if let Some(member) = reached.find(|member| !member.cluster_id.is_empty()) {
-        // With an identity, it has been added, and only waits for the log.
+        // A replica that has an identity has already been added, and is only waiting for the log.
         return match host.identity() {
             Some(_) => Ok(()),
             None => Err(format!(

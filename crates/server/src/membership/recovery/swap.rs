@@ -15,9 +15,9 @@ const STAGING: &str = "recovery.tmp";
 const COMMITTED: &str = "recovery.new";
 /// The old member has been moved aside, and the new one is being moved up.
 const INSTALLING: &str = "recovery.installing";
-/// Followed by its cluster's ID: the subdirectory that the old member is moved to.
+/// The old member is moved to a subdirectory named with this prefix and its cluster ID.
 const OLD_PREFIX: &str = "before-recovery-";
-/// In the new member: the name of the subdirectory for the old one.
+/// A file in the new member's directory that holds the name of the subdirectory for the old member.
 const OLD_NAME: &str = "OLD_NAME";
 const LOCK: &str = "LOCK";
 /// A member's files, besides the lock. Other files in the directory, such as settings and certificates, stay.
@@ -71,21 +71,21 @@ pub(super) fn resume(directory: &Path) -> io::Result<bool> {
     {
         return Ok(false);
     }
-    // The directory cannot be opened as a member's yet.
+    // The directory is not a valid data directory yet, so lock it directly.
     let lock = File::open(directory.join(LOCK))?;
     lock.try_lock()?;
     while step(directory)? {}
     Ok(true)
 }
 
-/// Makes the next change. Returns false when none is left.
+/// Performs the next step of the swap. Returns false when the swap is complete.
 fn step(directory: &Path) -> io::Result<bool> {
     let (committed, installing) = (directory.join(COMMITTED), directory.join(INSTALLING));
     if committed.exists() {
         let old = directory.join(fs::read_to_string(committed.join(OLD_NAME))?);
         DirBuilder::new().recursive(true).mode(0o700).create(&old)?;
         match MEMBER.iter().find(|name| directory.join(name).exists()) {
-            // It has no data, and the new member needs its own.
+            // The disk reserve holds no data, and the new member needs the space for its own reserve.
             Some(&"reserve") => fs::remove_file(directory.join("reserve"))?,
             Some(name) => fs::rename(directory.join(name), old.join(name))?,
             None => fs::rename(committed, installing)?,

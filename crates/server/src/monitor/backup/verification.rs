@@ -1,5 +1,5 @@
-//! Tests the backup regularly. The leader chooses a replica, which runs `quorate snapshot verify` as a child process: it
-//! has a low priority, returns all its memory, and cannot crash the replica on a corrupt file.
+//! Tests the backup regularly. The leader chooses a replica, which runs `quorate snapshot verify`. As a child process,
+//! the test has a low priority, releases all its memory on exit, and cannot crash the replica on a corrupt file.
 
 use std::convert::Infallible;
 use std::io;
@@ -20,21 +20,21 @@ use crate::replica::Replica;
 use crate::replica::host::Host;
 
 const POLL: Duration = Duration::from_secs(1);
-/// The longest pause after no replica could run the test.
+/// The longest delay before a retry when no replica could run the test.
 const DECLINED_PAUSE: Duration = Duration::from_secs(600);
 const TIMEOUT: Duration = Duration::from_secs(6 * 3600);
-/// The directory of the restored state, below the data directory.
+/// The subdirectory of the data directory that the test restores into.
 const SCRATCH: &str = "verify";
-/// Disk space that must remain above the level at which the disk counts as nearly full.
+/// The free space that must remain above the threshold at which the disk counts as nearly full.
 const DISK_MARGIN: u64 = 64 << 20;
-/// The child's memory: it keeps segments there, but not keys.
+/// The child's estimated memory: a base plus an amount per segment. Keys are not held in memory.
 const BASE_MEMORY: u64 = 256 << 20;
 const SEGMENT_MEMORY: u64 = 700;
 
-/// Has a replica run each test that is due, while this one is the leader.
+/// While this replica is the leader, assigns each due test to a replica and records the outcome.
 pub(super) async fn schedule(monitor: &Monitor, replica: &Replica) -> Infallible {
     let backup = replica.backup();
-    // A replica that was killed during a test has left it.
+    // Delete any scratch directory that a crash during a test left behind.
     drop(Scratch::of(&monitor.host));
     loop {
         sleep(POLL).await;
@@ -77,8 +77,8 @@ pub(super) async fn schedule(monitor: &Monitor, replica: &Replica) -> Infallible
     }
 }
 
-/// Asks the followers, those with the most disk space first, and last this replica. Returns the first outcome, or why
-/// each has declined.
+/// Tries the followers in order of free disk space, and this replica last. Returns the first outcome, or the reasons
+/// why all replicas declined.
 async fn run_anywhere(
     monitor: &Monitor,
     replica: &Replica,
@@ -138,7 +138,7 @@ pub(crate) async fn run_here(monitor: &Monitor, replica: &Replica) -> Outcome {
     }
 }
 
-/// Deletes the restored state when it is dropped, so also when the leader cancels its request.
+/// Deletes the restored state on drop, which also covers a request that the leader cancels.
 struct Scratch(PathBuf);
 
 impl Scratch {
@@ -167,11 +167,11 @@ fn spare_bytes(host: &Host, replica: &Replica) -> u64 {
 
 /// Why this replica should not run the test.
 async fn obstacle(host: &Host, replica: &Replica) -> Option<String> {
-    // Its own alarm reports this. The backup itself may be sound.
+    // Decline instead of failing: the backup may be intact, and the `backup-target` alarm reports this problem.
     if let Err(error) = replica.backup().check_target().await {
         return Some(error.to_string());
     }
-    // The state, and a snapshot of it.
+    // The test needs space for the state and for a snapshot of it.
     let disk = replica.consensus().store().disk_bytes() * 2 + DISK_MARGIN;
     let memory = BASE_MEMORY + replica.node().state().counts().segments as u64 * SEGMENT_MEMORY;
     let resources = [
@@ -197,7 +197,7 @@ async fn run_child(replica: &Replica, scratch: &Path) -> io::Result<Output> {
         .args(["--cluster", &replica.identity().cluster_id])
         .arg("--scratch-dir")
         .arg(scratch);
-    // The child gets the settings in force, and none from a file or variable that may have changed.
+    // Pass the effective settings to the child, because files and environment variables may differ from them.
     let names = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
     for name in
         names.filter(|name| name.starts_with("QUORATE_") && !name.starts_with("QUORATE_S3_"))
@@ -234,7 +234,7 @@ async fn run_child(replica: &Replica, scratch: &Path) -> io::Result<Output> {
         .stdout(Stdio::piped())
         .stderr(Stdio::piped());
     let mut child = command.kill_on_drop(true).spawn()?;
-    // The child exits when this closes, so it does not outlive a killed replica.
+    // The child exits when its stdin closes, so it does not outlive a killed replica.
     let _stdin = child.stdin.take();
     child.wait_with_output().await
 }

@@ -12,15 +12,15 @@ use tokio::sync::watch;
 
 /// How long a request waits for a check that is running.
 const WAIT: Duration = Duration::from_secs(3);
-/// An older result is replaced at the next request.
+/// The age at which the next request replaces the cached result.
 const AGE_MS_MAX: u64 = 600_000;
 
-/// The last result, and whether the next is being computed.
+/// The result of the last check, and whether another check is running.
 #[derive(Default)]
 pub(crate) struct MilvusExamination(watch::Sender<ExamineMilvusResponse>);
 
 impl MilvusExamination {
-    /// The latest result. Starts a check, unless one is running, or the result is recent and no `refresh` is wanted.
+    /// Returns the latest result. First starts a check if the result is old or `refresh` is set, unless one is running.
     pub(crate) async fn result(
         self: &Arc<Self>,
         coordinator: Arc<Coordinator>,

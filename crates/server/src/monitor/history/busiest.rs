@@ -4,16 +4,16 @@ use std::collections::BTreeMap;
 
 use crate::metrics::requests::MethodId;
 
-/// Calls a second, by method.
+/// Requests per second, by method.
 pub(super) type Rates = BTreeMap<MethodId, f64>;
 
-/// The methods with the highest rates, `most` at most. Those that were not called are left out.
-pub(super) fn highest(rates: Rates, most: usize) -> Vec<(MethodId, f64)> {
-    let called = rates.into_iter().filter(|(_, rate)| *rate > 0.0);
-    let mut called: Vec<_> = called.collect();
-    called.sort_by(|(_, one), (_, other)| other.total_cmp(one));
-    called.truncate(most);
-    called
+/// Returns up to `limit` methods with the highest rates, omitting those without requests.
+pub(super) fn highest(rates: Rates, limit: usize) -> Vec<(MethodId, f64)> {
+    let active = rates.into_iter().filter(|(_, rate)| *rate > 0.0);
+    let mut active: Vec<_> = active.collect();
+    active.sort_by(|(_, one), (_, other)| other.total_cmp(one));
+    active.truncate(limit);
+    active
 }
 
 /// Up to `N` methods with their rates.
@@ -25,7 +25,7 @@ pub(super) struct Busiest<const N: usize> {
 }
 
 impl<const N: usize> Busiest<N> {
-    /// Those with the highest rates.
+    /// Keeps the `N` methods with the highest rates.
     pub(super) fn of(rates: Rates) -> Self {
         let highest = highest(rates, N);
         let mut busiest = Self {
@@ -45,7 +45,7 @@ impl<const N: usize> Busiest<N> {
         all.take(self.count)
     }
 
-    /// The rate of a method. It is not known of one that had no place in a full sample.
+    /// The rate of a method. NaN if the method is absent from a full sample, because it may have been dropped.
     pub(super) fn rate(&self, method: MethodId) -> f64 {
         let known = self.iter().find(|(known, _)| *known == method);
         match known {

@@ -10,20 +10,19 @@ use super::INTERVAL;
 use super::busiest::{Busiest, Rates, highest};
 use crate::metrics::requests::MethodId;
 
-/// Samples of a day.
 const SAMPLES_MAX: usize = 24 * 3600 / INTERVAL.as_secs() as usize;
-/// Methods in a sample, and in an answer.
-const CALLED_MAX: usize = 16;
-/// Methods with errors, likewise.
+/// The maximum number of methods with request rates in a sample or a response.
+const BUSIEST_MAX: usize = 16;
+/// The maximum number of methods with error rates in a sample or a response.
 const FAILED_MAX: usize = 8;
 
-/// What is measured at one time. What is not known is NaN.
+/// The values measured at one time. Unknown values are NaN.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Figures {
     pub(super) writes_per_second: f64,
     pub(super) write_seconds: f64,
     pub(super) rows_per_second: f64,
-    /// By state, as in [`STATES`].
+    /// Segment counts, in the order of [`STATES`].
     pub(super) segments: [f64; STATES.len()],
     pub(super) stored_bytes: f64,
     pub(super) compaction_debt_bytes: f64,
@@ -38,7 +37,7 @@ pub(super) struct Figures {
 
 type Figure = fn(&Figures) -> f64;
 
-/// The figures that have a series of their own.
+/// The name of each scalar series, and the figure that it reads.
 const SERIES: [(&str, Figure); 12] = [
     ("writes_per_second", |it| it.writes_per_second),
     ("write_seconds", |it| it.write_seconds),
@@ -54,15 +53,14 @@ const SERIES: [(&str, Figure); 12] = [
     ("store_write_seconds", |it| it.store_write_seconds),
 ];
 
-/// The busiest methods, and those that fail most.
+/// The methods with the highest request rates and the highest error rates.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Calls {
-    called: Busiest<CALLED_MAX>,
+    called: Busiest<BUSIEST_MAX>,
     failed: Busiest<FAILED_MAX>,
 }
 
 impl Calls {
-    /// Of these rates.
     pub(super) fn of(called: Rates, failed: Rates) -> Self {
         Self {
             called: Busiest::of(called),
@@ -71,23 +69,23 @@ impl Calls {
     }
 }
 
-/// A sample. All have the same size, so that a day takes a few megabytes.
+/// Samples have a fixed size, so a day of them takes only a few megabytes.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Sample {
     /// Unix time.
     pub(super) at_ms: u64,
     pub(super) figures: Figures,
-    /// None in the first sample: a rate needs two.
+    /// `None` in the first sample, because a rate needs two samples.
     pub(super) calls: Option<Calls>,
 }
 
-/// The latest samples, the oldest first.
+/// The most recent samples, oldest first.
 #[derive(Debug, Default)]
 pub(super) struct Ring {
     samples: VecDeque<Sample>,
-    /// How many there have been.
+    /// The number of samples ever pushed, including evicted ones.
     count: u64,
-    /// When the first of them was taken.
+    /// When the very first sample was taken.
     began_ms: u64,
 }
 
@@ -104,12 +102,11 @@ impl Ring {
         self.count += 1;
     }
 
-    /// The samples, the oldest first.
     pub(super) fn samples(&self) -> impl Iterator<Item = &Sample> + Clone {
         self.samples.iter()
     }
 
-    /// The samples taken after `since_ms`, averaged so that there are no more than `points`.
+    /// Returns the samples taken after `since_ms`, averaged into at most `points` points.
     pub(super) fn query(&self, since_ms: u64, points: usize) -> GetHistoryResponse {
         let recent = self.samples.iter().rev();
         let wanted = recent.take_while(|sample| sample.at_ms > since_ms).count();
@@ -131,7 +128,7 @@ impl Ring {
             let count = |sample: &Sample| sample.figures.segments[at];
             series.push(one("segments", state.name(), &count));
         }
-        for method in busiest(&wanted, CALLED_MAX, |calls| calls.called.iter()) {
+        for method in busiest(&wanted, BUSIEST_MAX, |calls| calls.called.iter()) {
             let rate = |calls: Calls| calls.called.rate(method);
             let rate = |sample: &Sample| sample.calls.map_or(f64::NAN, rate);
             series.push(one("calls_per_second", method.name(), &rate));
@@ -151,10 +148,10 @@ impl Ring {
     }
 }
 
-/// The methods with the highest sums over these samples.
+/// The methods with the highest total rates over these samples.
 fn busiest<'a, I: Iterator<Item = (MethodId, f64)>>(
     samples: &[&'a Sample],
-    most: usize,
+    limit: usize,
     rates: impl Fn(&'a Calls) -> I,
 ) -> Vec<MethodId> {
     let mut sums = Rates::new();
@@ -162,29 +159,27 @@ fn busiest<'a, I: Iterator<Item = (MethodId, f64)>>(
     for (method, rate) in calls.flat_map(rates) {
         *sums.entry(method).or_default() += rate;
     }
-    let highest = highest(sums, most).into_iter();
+    let highest = highest(sums, limit).into_iter();
     highest.map(|(method, _)| method).collect()
 }
 
-/// The mean of what is known; NaN if nothing is.
+/// The mean of the known values; NaN if there are none.
 fn mean(samples: &[&Sample], value: &dyn Fn(&Sample) -> f64) -> f64 {
     let values = samples.iter().map(|sample| value(sample));
     let known = values.filter(|value| !value.is_nan());
     let (sum, count) = known.fold((0.0, 0_u32), |(sum, count), value| (sum + value, count + 1));
-    // 0 of 0 is NaN.
     sum / f64::from(count)
 }
 
-/// Divides samples into `points` groups at most, and says how large these are. `first` is the number of the first sample
-/// since the history began: groups end at multiples of their size, so that a picture does not flicker while time goes
-/// on.
+/// Divides `count` samples into at most `points` groups. Returns the group size and the groups. `first` is the sequence
+/// number of the first sample. Boundaries are aligned to multiples of the size, so that charts do not flicker.
 fn groups(first: u64, count: usize, points: usize) -> (usize, Vec<Range<usize>>) {
     let points = points.max(1);
     let size = count.div_ceil(points).max(1);
     let is_start = |at: &usize| *at == 0 || (first + *at as u64).is_multiple_of(size as u64);
     let mut starts: Vec<usize> = (0..count).filter(is_start).collect();
     if starts.len() > points {
-        // The first group is not whole.
+        // The first group is partial, so merge it with the second.
         starts.remove(1);
     }
     let ends = starts.iter().skip(1).copied().chain([count]);

@@ -4,7 +4,7 @@ use proptest::prelude::*;
 
 use super::*;
 
-/// A sample of this time, in which every figure is `value`.
+/// A sample in which every figure is `value`.
 fn sample(at_ms: u64, value: f64) -> Sample {
     Sample {
         at_ms,
@@ -110,7 +110,7 @@ proptest! {
         let (size, all) = groups(first, count, points);
         prop_assert!(all.len() <= points.max(1));
         prop_assert_eq!(all.iter().flat_map(Clone::clone).collect::<Vec<_>>(), (0..count).collect::<Vec<_>>());
-        // Inner borders do not depend on where the range begins.
+        // Inner boundaries do not depend on where the range begins.
         for group in all.iter().skip(1) {
             prop_assert_eq!((first + group.start as u64) % size as u64, 0);
         }

@@ -1,7 +1,7 @@
-//! Says what a target can restore, from its file names and its clusters' records.
+//! Determines what can be restored from a target, using its file names and cluster records.
 //!
 //! Invariant: the catalog never guesses. If the latest cluster or the requested state is not certain, the result is an
-//! error with the choices.
+//! error that lists the choices.
 
 mod cluster;
 mod position;
@@ -28,7 +28,7 @@ pub struct Choice {
     pub cluster_id: String,
     /// The value of `--until`.
     pub until: Until,
-    /// The state that it restores.
+    /// A description of the state that this choice restores.
     pub description: String,
 }
 
@@ -44,11 +44,11 @@ impl Choice {
     }
 }
 
-/// The target does not have the requested state, or has several.
+/// The requested state is missing from the target, or is ambiguous.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{problem}")]
 pub struct Unrestorable {
-    /// Why.
+    /// Why the state cannot be restored.
     pub problem: String,
     /// What can be restored instead.
     pub choices: Vec<Choice>,
@@ -68,7 +68,7 @@ impl Catalog {
     /// # Errors
     /// The directory or bucket cannot be read.
     pub async fn read(target: &Target) -> Result<Self, BackupError> {
-        // Pieces first: a leader deletes them only after the snapshot that needs them.
+        // List pieces before snapshots, because a leader deletes a snapshot before the pieces that follow it.
         let pieces = target.all_pieces().await?;
         let top = target.top_level().await?;
         let mut files = files_of(target, &top).await?;
@@ -78,8 +78,8 @@ impl Catalog {
         Ok(Self::new(target, top, files))
     }
 
-    /// Lists only the pieces that each cluster's latest state depends on. That state and the latest cluster are the same
-    /// as in the whole catalog, but earlier windows are incomplete. A day's pieces take dozens of requests to list.
+    /// Lists only the pieces that each cluster's latest state depends on, because listing a day of pieces takes dozens
+    /// of requests. The latest cluster and state match those of the full catalog, but earlier windows are incomplete.
     pub(crate) async fn read_latest(target: &Target) -> Result<Self, BackupError> {
         let top = target.top_level().await?;
         let mut files = files_of(target, &top).await?;
@@ -117,17 +117,17 @@ impl Catalog {
         &self.snapshots
     }
 
-    /// The clusters that have files here, by ID.
+    /// The clusters that have files at the target, sorted by ID.
     pub fn clusters(&self) -> impl Iterator<Item = &ClusterBackup> {
         self.clusters.values()
     }
 
-    /// The backup of a cluster, if it has files here.
+    /// The backup of a cluster, if it has files at the target.
     pub fn cluster(&self, id: &str) -> Option<&ClusterBackup> {
         self.clusters.get(id)
     }
 
-    /// The clusters that have replaced this one.
+    /// The clusters that have replaced the cluster `of`.
     pub fn successors<'a>(
         &'a self,
         of: &'a ClusterBackup,
@@ -135,7 +135,7 @@ impl Catalog {
         self.clusters().filter(|other| other.replaces(of))
     }
 
-    /// The clusters that none has replaced.
+    /// The clusters that no other cluster has replaced.
     pub(crate) fn heads(&self) -> impl Iterator<Item = &ClusterBackup> {
         self.clusters()
             .filter(|it| self.successors(it).next().is_none())
@@ -170,7 +170,7 @@ impl Catalog {
         Err(self.unrestorable(problem))
     }
 
-    /// The cluster that a restore with these options means.
+    /// Selects the cluster to restore, given the `--cluster` and `--until` options.
     pub(crate) fn select(
         &self,
         cluster_id: Option<&str>,
@@ -208,11 +208,11 @@ impl Catalog {
         Err(error)
     }
 
-    /// The time from which on the states of a cluster still have their binlogs and index files: 0 if it has no object
-    /// store, and `None` if it has no archive to say so.
+    /// The time of the oldest state of `cluster` whose binlogs and index files still exist. It is 0 if the cluster has
+    /// no object store, and `None` if there is no log archive to read it from.
     ///
-    /// The newest piece records how long the cluster keeps files. After the cluster's end, a restored cluster collects
-    /// them: one at this target by its own retention, and an unknown one presumably by the same.
+    /// The newest piece records the cluster's file retention. A restored cluster continues garbage collection: a
+    /// successor at this target uses its own retention, and an unknown successor is assumed to use the original's.
     ///
     /// # Errors
     /// A piece cannot be read.
@@ -237,7 +237,7 @@ impl Catalog {
     }
 }
 
-/// The snapshots and records of each cluster.
+/// Groups the snapshots and records by cluster ID.
 async fn files_of(target: &Target, top: &TopLevel) -> Result<BTreeMap<String, Files>, BackupError> {
     let mut all = BTreeMap::<String, Files>::new();
     for snapshot in top.snapshots.iter().filter_map(|it| it.of.clone()) {

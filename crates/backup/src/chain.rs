@@ -1,7 +1,7 @@
-//! Cuts the committed Raft log into pieces.
+//! Splits the committed Raft log into pieces, the files of the log archive.
 //!
-//! Invariants: only applied entries are read. Wall-clock time never goes back within a piece, and the entry after a step
-//! back is a piece of its own, so the names of the pieces show every such step.
+//! Invariants: only applied entries are read. Wall-clock time never decreases within a piece. The first entry after a
+//! clock was set back gets its own piece, so the file names reveal every such step.
 
 use std::time::Duration;
 
@@ -21,13 +21,13 @@ use crate::target::{Archive, EncodedPiece, PieceName};
 const PIECE_BYTES: usize = 8 << 20;
 /// Bytes that an entry takes besides its payload.
 const ENTRY_OVERHEAD: usize = 32;
-/// A request without a response is repeated in parallel after this time, twice at most.
+/// A request that has no response after this delay is sent again in parallel, at most twice.
 const HEDGE_DELAY: Duration = Duration::from_secs(2);
-/// Uploads get a second more for this many bytes, so that a slow link does not have to carry them twice.
+/// The hedge delay grows by a second for this many bytes, so that a slow link does not carry an upload twice.
 const HEDGE_BYTES_PER_SECOND: u64 = 2 << 20;
 
-/// The wall-clock time at which an entry was proposed; `None` for the few that have no time. Entries of earlier releases
-/// have only timestamps, which were `clock_lead_ms` ahead of the clock.
+/// The wall-clock time at which an entry was proposed, if it has one. Entries of earlier releases have only timestamps,
+/// which were `clock_lead_ms` ahead of the clock.
 pub(crate) fn entry_ms(entry: &Entry, clock_lead_ms: i64) -> Option<u64> {
     let EntryPayload::Normal(payload) = &entry.payload else {
         return None;
@@ -42,7 +42,7 @@ pub(crate) fn entry_ms(entry: &Entry, clock_lead_ms: i64) -> Option<u64> {
     })
 }
 
-/// The instant at which the wall clock showed `wall_ms`; the present if that is in the future.
+/// Converts a wall-clock time to an `Instant`. A time in the future becomes the current instant.
 pub(crate) fn instant_of(wall_ms: u64, now_ms: u64) -> Instant {
     let (now, age) = (
         Instant::now(),
@@ -54,11 +54,11 @@ pub(crate) fn instant_of(wall_ms: u64, now_ms: u64) -> Instant {
 /// How soon an entry has to be archived.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Urgency {
-    /// A restore loses nothing without it: the new cluster takes its time from the wall clocks, and data nodes resume
-    /// from earlier checkpoints.
+    /// A restore loses nothing without this entry: the new cluster takes its time from the wall clocks, and data nodes
+    /// resume from earlier checkpoints.
     Idle,
-    /// The backup's own notes. They do not count as lag, because lag causes them.
-    Note,
+    /// The backup's own bookkeeping. These entries do not count as lag, because lag itself produces them.
+    Bookkeeping,
     Write,
 }
 
@@ -69,7 +69,7 @@ fn urgency(entry: &Entry) -> Urgency {
     let commands = decode_entry(&payload.0).into_iter().flatten();
     let each = commands.map(|stamped| match stamped.command {
         Some(Command::AdvanceClock(_) | Command::UpdateCheckpoints(_)) => Urgency::Idle,
-        Some(Command::UpdateBackup(_)) => Urgency::Note,
+        Some(Command::UpdateBackup(_)) => Urgency::Bookkeeping,
         _ => Urgency::Write,
     });
     each.max().unwrap_or(Urgency::Write)
@@ -82,13 +82,13 @@ pub(crate) fn unreadable(error: std::io::Error) -> ApiError {
 /// The end of a chain of pieces, and the entries for the next piece.
 #[derive(Clone, Debug)]
 pub(crate) struct Chain {
-    /// The header of the next piece, as far as it is filled.
+    /// The header of the next piece, updated as entries are added.
     pub header: PieceHeader,
     /// Index of the last entry before the next piece.
     pub archived_index: u64,
     pub pending: Vec<Entry>,
     pending_bytes: usize,
-    /// The highest of the pending entries.
+    /// The highest urgency of any pending entry.
     pub urgency: Urgency,
     /// When the first pending write was proposed.
     pub oldest_write: Option<Instant>,
@@ -108,7 +108,7 @@ impl Chain {
         }
     }
 
-    /// A new chain after the state at `index`, which a snapshot has to provide.
+    /// Starts a new chain after `index`. It is restorable only with a snapshot at that index or later.
     pub fn begin(cluster_id: String, index: u64, at_ms: u64, files_since_ms: u64) -> Self {
         let header = PieceHeader {
             cluster_id,
@@ -120,7 +120,7 @@ impl Chain {
         Self::new(header, index)
     }
 
-    /// The chain that continues this piece.
+    /// Continues the chain after the piece `name`.
     pub fn after(name: &PieceName, header: PieceHeader) -> Self {
         let previous = name.id;
         Self::new(PieceHeader { previous, ..header }, name.last)
@@ -155,7 +155,7 @@ impl Chain {
         Ok(!self.pending.is_empty())
     }
 
-    /// Adds the next entries, as far as they fit into the piece. `applied` is the replica's state.
+    /// Appends as many of `entries` as fit into the next piece. `applied` is the replica's applied state.
     pub fn extend(&mut self, entries: Vec<Entry>, applied: &AppliedState, now_ms: u64) {
         for entry in entries {
             let at_ms = entry_ms(&entry, self.header.clock_lead_ms);
@@ -179,8 +179,8 @@ impl Chain {
         self.is_full |= !is_caught_up;
     }
 
-    /// Uploads the pending entries, and returns the size of the piece. The piece promises the files of all states from
-    /// `files_since_ms` on.
+    /// Uploads the pending entries, and returns the size of the piece. Its header promises that the object store keeps
+    /// the files of all states since `files_since_ms`.
     pub async fn write(
         &mut self,
         archive: &Archive,
@@ -198,8 +198,8 @@ impl Chain {
         Ok(bytes)
     }
 
-    /// The time from which on the next piece can promise files; 0 without an object store. It does not go back when the
-    /// retention is raised, because those files may be gone.
+    /// The `files_since_ms` for the next piece, or 0 without an object store. Raising the retention does not move it
+    /// back, because older files may already be deleted.
     pub fn next_files_since_ms(&self, file_retention: Option<Duration>) -> u64 {
         let PieceHeader {
             end_ms,
@@ -213,8 +213,8 @@ impl Chain {
     }
 }
 
-/// Returns the first result of an idempotent request that is repeated in parallel while it is slow. Otherwise one dead
-/// connection would stop the backup until the store's timeout.
+/// Runs an idempotent request, repeats it in parallel while it is slow, and returns the first result. Otherwise one
+/// dead connection would stall the backup until the store's timeout.
 pub(crate) async fn hedged<F: Future>(extra: Duration, request: impl Fn() -> F) -> F::Output {
     let after = async |delays: u32| {
         tokio::time::sleep((HEDGE_DELAY + extra) * delays).await;

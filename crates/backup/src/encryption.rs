@@ -22,7 +22,7 @@ const MAGIC: &[u8] = b"age-encryption.org/";
 /// The size of age's chunks.
 const CHUNK_BYTES: usize = 64 << 10;
 
-/// A new key, as a line of a key file.
+/// Generates a key, formatted as a line of a key file.
 pub fn generate_key() -> String {
     // Every version of the `age` command reads X25519 keys. A key file may contain post-quantum keys too.
     #[allow(deprecated)]
@@ -80,7 +80,7 @@ impl Encryption {
     /// Reads a key file, if there is one.
     ///
     /// # Errors
-    /// It cannot be read, has no key, or has a line that is not a key.
+    /// The file cannot be read, contains no key, or has a line that is not a key.
     pub fn from_file(path: Option<&Path>) -> Result<Self, BackupError> {
         let Some(path) = path else {
             return Ok(Self::default());
@@ -113,7 +113,7 @@ impl Encryption {
         })
     }
 
-    /// The same keys, with which unencrypted files can be read too.
+    /// Also allows reading unencrypted files.
     pub fn allowing_unencrypted(self) -> Self {
         Self {
             allows_unencrypted: true,
@@ -130,7 +130,7 @@ impl Encryption {
         self.keys.iter().any(|key| key.id == id)
     }
 
-    /// Begins a file.
+    /// Creates the encoder for one file.
     pub(crate) fn encoder(&self) -> io::Result<Encoder> {
         let Some(key) = self.keys.first() else {
             return Ok(Encoder(None));
@@ -154,13 +154,11 @@ impl Encryption {
         Ok(output.take())
     }
 
-    /// Whether a file that begins with these bytes has to be decrypted. `place` names it in errors.
-    ///
-    /// # Errors
-    /// It is encrypted and there is no key, or the reverse.
+    /// Whether a file that begins with `start` is encrypted. Fails if the file is encrypted and there is no key, or if
+    /// it is unencrypted and that is not allowed. `place` names the file in errors.
     pub(crate) fn is_encrypted(&self, start: &[u8], place: &str) -> Result<bool, BackupError> {
         let is_encrypted = start.starts_with(MAGIC);
-        // Anything else is corrupt, which the caller finds out.
+        // A file with neither prefix is corrupt, which the caller detects when it parses the file.
         let is_unencrypted = start.starts_with(b"QUOR");
         let problem = if is_encrypted && self.keys.is_empty() {
             "is encrypted; pass the key file with --encryption-key-file, or the replica's --config"
@@ -180,7 +178,7 @@ impl Encryption {
         self.keys.iter().map(|key| &*key.identity as &dyn Identity)
     }
 
-    /// Decrypts a whole file. A wrong key is an error with a [`BackupError`] inside.
+    /// Decrypts a whole file. If no key matches, the error wraps a [`BackupError`].
     pub(crate) fn decrypt(&self, file: &[u8], place: &str) -> io::Result<Bytes> {
         let reader = Decryptor::new_buffered(file).and_then(|it| it.decrypt(self.identities()));
         let mut content = Vec::with_capacity(file.len());
@@ -224,7 +222,7 @@ fn undecryptable(error: DecryptError, place: &str) -> io::Error {
     }
 }
 
-/// Collects what age has written. Its writer gives no access to the output before the end.
+/// A shared output buffer. age's writer gives no access to its output until it is finished.
 #[derive(Clone, Default)]
 struct Output(Arc<Mutex<Vec<u8>>>);
 
@@ -248,7 +246,7 @@ impl Write for Output {
 pub(crate) struct Encoder(Option<(StreamWriter<Output>, Output)>);
 
 impl Encoder {
-    /// Returns the next bytes of the file.
+    /// Encodes a chunk, and returns the output that is ready.
     pub fn push(&mut self, chunk: Bytes) -> io::Result<Bytes> {
         let Some((writer, output)) = &mut self.0 else {
             return Ok(chunk);
@@ -257,7 +255,7 @@ impl Encoder {
         Ok(output.take())
     }
 
-    /// Returns the last bytes of the file.
+    /// Returns the remaining output.
     pub fn finish(self) -> io::Result<Bytes> {
         match self.0 {
             Some((writer, _)) => Ok(writer.finish()?.take()),

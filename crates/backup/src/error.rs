@@ -1,10 +1,10 @@
-//! Errors in reading and writing backups, and the deadline of requests to a target.
+//! Errors from reading and writing backups, and the timeout for requests to a target.
 
 use quorate_leadership::ApiError;
 use quorate_objects::BinlogError;
 use quorate_rpc::with_causes;
 
-/// Why a file of a backup cannot be written, read or listed.
+/// Why a backup file cannot be written, read or listed.
 #[derive(Debug, thiserror::Error)]
 pub enum BackupError {
     /// The URL is invalid, or settings for S3 are missing.
@@ -15,7 +15,7 @@ pub enum BackupError {
     NoFile {
         /// The URL, without credentials.
         place: String,
-        /// What is wrong with it.
+        /// What is wrong with the URL.
         problem: &'static str,
     },
     /// The directory or object store returned an error.
@@ -32,7 +32,7 @@ pub enum BackupError {
     /// The directory or object store did not respond in time.
     #[error("cannot {action} {place}: no response within {} s", STORE_TIMEOUT.as_secs())]
     Silent {
-        /// What was attempted.
+        /// The attempted operation.
         action: &'static str,
         /// The file or directory.
         place: String,
@@ -44,7 +44,7 @@ pub enum BackupError {
         place: String,
         /// Offset of the first frame that fails its check.
         offset: u64,
-        /// What is wrong with it.
+        /// The check that failed.
         source: std::io::Error,
     },
     /// The snapshot is incomplete, or the rows in it cannot be read.
@@ -52,46 +52,46 @@ pub enum BackupError {
     Rows {
         /// The file.
         place: String,
-        /// What is wrong with it.
+        /// The read error.
         source: std::io::Error,
     },
-    /// A piece of the log archive is missing, corrupt, or not the one that its name says.
+    /// A piece of the log archive is missing, is corrupt, or does not match its name.
     #[error("{place}: {problem}")]
     Piece {
         /// The file.
         place: String,
-        /// What is wrong with it.
+        /// What is wrong with the piece.
         problem: String,
     },
-    /// The key file cannot be used, or does not fit a file.
+    /// The key file is unusable, or does not match a backup file.
     #[error("{place} {problem}")]
     Key {
-        /// The key file, or the file of the backup.
+        /// The key file or the backup file.
         place: String,
         /// What is wrong, and what to do.
         problem: String,
     },
-    /// This replica's target or key is not the cluster's, so it must not write there.
+    /// This replica's target or key differs from the cluster's, so the replica must not write to the target.
     #[error("{0}")]
     Mismatch(String),
-    /// This replica's log or state failed, or it is no longer the leader.
+    /// Reading this replica's log or state failed, or the replica is no longer the leader.
     #[error(transparent)]
     Replica(#[from] ApiError),
-    /// The directory into which a snapshot was to be unpacked cannot be used.
+    /// The directory for unpacking a snapshot is unusable.
     #[error("cannot unpack a snapshot in {}: {source}", directory.display())]
     Scratch {
         /// The directory.
         directory: std::path::PathBuf,
-        /// What is wrong with it.
+        /// The I/O error.
         #[source]
         source: std::io::Error,
     },
-    /// The snapshot could not be read to its end from its source, so no file was saved.
+    /// The source of the snapshot failed during the transfer, so no file was saved.
     #[error("no snapshot was saved to {place}: the transfer did not complete: {source}")]
     Source {
         /// The file.
         place: String,
-        /// What happened.
+        /// The error of the source.
         #[source]
         source: std::io::Error,
     },
@@ -107,7 +107,7 @@ impl From<BackupError> for ApiError {
 }
 
 impl BackupError {
-    /// Whether a snapshot file is at fault, and not the store or the local disk.
+    /// Whether the snapshot file is corrupt or missing, as opposed to a failure of the store or the local disk.
     pub(crate) fn is_bad_snapshot(&self) -> bool {
         use std::io::ErrorKind::{InvalidData, UnexpectedEof};
         match self {
@@ -120,10 +120,10 @@ impl BackupError {
     }
 }
 
-/// Longest wait for one response of an object store; its client gives up sooner, with a reason.
+/// The longest wait for one response from a store. The S3 client normally times out first, with a better error.
 const STORE_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(120);
 
-/// Waits for a store for [`STORE_TIMEOUT`] at most.
+/// Runs a store operation with [`STORE_TIMEOUT`], and adds `action` and `place` to its error.
 pub(crate) async fn with_stall_timeout<T>(
     action: &'static str,
     place: &str,

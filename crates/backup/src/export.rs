@@ -15,14 +15,12 @@ use crate::subsystem::Backup;
 /// How long a replica that is behind may take to apply the requested log index.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Frames on their way to a client.
+/// The frames of a snapshot, as responses to a client.
 pub type SnapshotStream = BoxStream<'static, std::result::Result<SaveSnapshotResponse, Status>>;
 
 impl Backup {
-    /// Reads this replica's state. Also returns its time, in milliseconds since the Unix epoch: now if it `is_current`.
-    ///
-    /// # Errors
-    /// Too many snapshots are being read already, or the disk failed.
+    /// Exports this replica's state, and returns it with its time in Unix milliseconds. That is the current time if
+    /// `is_current`, and otherwise the time of the state's last command.
     pub(crate) async fn read_snapshot(&self, is_current: bool) -> Result<(u64, SnapshotExport)> {
         let permit = self.node.snapshot_permit()?;
         let failed = |error: std::io::Error| ApiError::Internal(format!("snapshot: {error}"));
@@ -46,11 +44,11 @@ impl Backup {
         Ok((created_ms, read))
     }
 
-    /// Reads the state for a client, at or after a log index. `is_current`: this replica has caught up with a leader
-    /// since the request arrived.
+    /// Streams a snapshot at `request.min_index` or later to a client. `is_current` means that this replica has caught
+    /// up with the leader since the request arrived.
     ///
     /// # Errors
-    /// As above, or this replica does not get as far in time.
+    /// This replica does not reach the index in time, too many downloads are running, or the disk failed.
     pub async fn save_snapshot(
         &self,
         request: SaveSnapshotRequest,

@@ -1,7 +1,7 @@
 //! The leader's part of the backup: four loops that share a [`Progress`].
 //!
-//! `surveyor` lists the target, `archiver` writes pieces, `snapshots` saves and deletes snapshots, and `lag` records the
-//! lag for the next leader. Each has its own task, so a slow listing or snapshot does not delay a piece.
+//! `surveyor` lists the target, `archiver` writes pieces, `snapshots` saves and deletes snapshots, and `lag` records
+//! the lag for the next leader. Each has its own task, so a slow listing or snapshot does not delay a piece.
 
 mod archiver;
 mod claim;
@@ -30,7 +30,7 @@ pub(crate) struct Scope {
     epoch: Arc<Epoch>,
     began: Instant,
     pub progress: watch::Sender<Progress>,
-    /// Counts the requests for a new survey.
+    /// Counts the requests for a new survey (a listing of the target).
     survey_requests: watch::Sender<u64>,
     /// Held while the recorded destination changes.
     claiming: Mutex<()>,
@@ -56,25 +56,25 @@ impl Scope {
             .send_modify(|progress| progress.change(change));
     }
 
-    /// Waits until `select` finds something in the progress.
+    /// Waits until `select` returns `Some` for the current progress.
     async fn wait_for<T>(&self, select: impl Fn(&Progress) -> Option<T>) -> T {
         let mut progress = self.progress.subscribe();
         loop {
             if let Some(found) = select(&progress.borrow_and_update()) {
                 return found;
             }
-            // It cannot fail: this scope holds the sender.
+            // This cannot fail, because the scope owns the sender.
             let _ = progress.changed().await;
         }
     }
 
-    /// Returns the number of the request, which [`Progress::surveyed_request`] reaches afterwards.
+    /// Requests a new survey. It is complete when [`Progress::surveyed_request`] reaches the returned number.
     fn request_survey(&self) -> u64 {
         self.survey_requests.send_modify(|count| *count += 1);
         *self.survey_requests.borrow()
     }
 
-    /// The backup must also be recorded while disks are nearly full.
+    /// Proposes an update of the backup's replicated state, even while disks are nearly full.
     async fn propose(&self, update: Update) -> Result<(), ApiError> {
         let command = Command::UpdateBackup(UpdateBackup {
             update: Some(update),
@@ -109,7 +109,7 @@ pub(crate) fn add_loops(backup: &Arc<Backup>, scope: &Arc<Scope>, loops: &mut Lo
                 scope,
                 |backup, scope| async move {
                     let running = async {
-                        // A drill ends when it adopts an object store.
+                        // A drill makes no backups. It becomes a normal cluster when it adopts an object store.
                         while backup.node.state().is_drill() {
                             scope
                                 .progress

@@ -5,7 +5,6 @@ use quorate_runtime::metrics::{Counter, Gauge, Metric, Publisher, declare};
 declare! {
     pub static METRICS;
 
-    /// Scheduled snapshots that were not saved.
     pub(crate) static SNAPSHOT_FAILURES: Counter = Counter::new(Metric {
         name: "quorate_snapshot_failures_total",
         text: "Scheduled snapshots that could not be saved",

@@ -33,10 +33,10 @@ pub use verify::{Verification, verify};
 /// The block cache of a test restore, which may share a replica's memory limit.
 const SCRATCH_CACHE_BYTES: usize = 8 << 20;
 
-/// One member the restored cluster begins with.
+/// An initial member of the restored cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct InitialMember {
-    /// Its name on the command line, which is not stored.
+    /// The member's name on the command line. It is not stored.
     pub name: String,
     /// Address for the other members.
     pub peer_addr: String,
@@ -44,7 +44,7 @@ pub struct InitialMember {
     pub client_addr: String,
 }
 
-/// Why nothing was restored.
+/// Why a restore failed.
 #[derive(Debug, thiserror::Error)]
 pub enum BackupRestoreError {
     /// The list of members is invalid.
@@ -67,11 +67,11 @@ pub enum BackupRestoreError {
 /// The state with which a restored cluster begins.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RestoreSource {
-    /// The cluster that had it.
+    /// The original cluster.
     pub cluster_id: String,
-    /// When it had it.
+    /// The state's log index and time in the original cluster.
     pub position: Position,
-    /// Distinguishes it from every other state.
+    /// A hash that uniquely identifies the state.
     id: [u8; 32],
 }
 
@@ -90,7 +90,7 @@ impl From<&SnapshotSummary> for RestoreSource {
 }
 
 impl RestoreSource {
-    /// A state in a cluster's log. It is the same whichever snapshot leads to it.
+    /// Identifies a state by its log position, so that the ID does not depend on which snapshot is used to restore it.
     fn logged(cluster_id: &str, position: Position) -> Self {
         let name = format!("{cluster_id} {} {}", position.index, position.ms);
         Self {
@@ -124,16 +124,16 @@ pub struct RestorePlan {
     is_drill: bool,
 }
 
-/// What a restored state contains, as far as the operator's next steps depend on it.
+/// Facts about a restored state that determine the operator's next steps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RestoredState {
     /// The original cluster had files in an object store.
     pub uses_object_store: bool,
 }
 
-/// Plans the member called `own` in a cluster of `members` with the state of `source`. The token distinguishes
-/// clusters that are restored from one file to the same addresses. In a `drill` the snapshot's cluster goes on, and the
-/// new one leaves its object store alone.
+/// Plans the restore of the member named `own`, in a cluster of `members` with the state of `source`. `token`
+/// distinguishes clusters that are restored from the same state to the same addresses. In a `drill`, the original
+/// cluster keeps running, and the new cluster does not modify the original's object store.
 ///
 /// # Errors
 /// The list of members is invalid, or `own` is not in it.
@@ -154,7 +154,7 @@ pub fn plan(
                 return wrong(error.to_string());
             }
         }
-        // A member without a name is called by its address.
+        // An unnamed member uses its peer address as its name.
         let name = Some(&member.name).filter(|name| **name != member.peer_addr);
         for once in name.into_iter().chain(addresses) {
             if !seen.insert(once) {
@@ -162,7 +162,7 @@ pub fn plan(
             }
         }
     }
-    // As `quorate init` numbers them: by address, whatever their order.
+    // Number the members by address, as `quorate init` does, so that the order of the list does not matter.
     let mut sorted: Vec<&InitialMember> = members.iter().collect();
     sorted.sort_by(|a, b| a.peer_addr.cmp(&b.peer_addr));
     let numbered = || (1..).map(MemberId).zip(sorted.iter().copied());
@@ -197,7 +197,7 @@ fn cluster_id<'a>(
     token: &str,
     drill: bool,
 ) -> String {
-    // The key changes with the first entry, so that members with different entries never form one cluster.
+    // Change this string whenever `first_entry` changes, so that members with different entries never form a cluster.
     let mut hasher = blake3::Hasher::new_derive_key("quorate 2026 id of a restored cluster, 3");
     hasher.update(snapshot);
     let addresses = members.flat_map(|member| [&member.peer_addr, &member.client_addr]);
@@ -205,12 +205,12 @@ fn cluster_id<'a>(
         hasher.update(&(part.len() as u64).to_be_bytes());
         hasher.update(part.as_bytes());
     }
-    // A drill begins with another log entry, so its members must not form one cluster with those of a real restore.
+    // A drill has a different first entry, so its members must not form a cluster with members of a real restore.
     hasher.update(&[drill.into()]);
     hasher.finalize().to_hex()[..32].to_owned()
 }
 
-/// The first log entry of the restored cluster. `state` is the snapshot's.
+/// Builds the first log entry of the restored cluster from the restored `state`.
 fn first_entry(state: &State, plan: &RestorePlan) -> Bytes {
     let RestoreSource {
         cluster_id,
@@ -276,8 +276,8 @@ impl Restoring {
     }
 }
 
-/// Restores a member from a snapshot file into `data_dir`. `last` is the last frame of the file as it was verified. `each` gets the
-/// number of bytes that were read so far, and the size of the file.
+/// Restores a member from a snapshot file into `data_dir`. `last` is the last frame, as returned by
+/// [`SnapshotFile::verify`]. `on_progress` receives the number of bytes read so far and the size of the file.
 ///
 /// # Errors
 /// The directory is not empty, the file has changed, or the disk failed. The directory is then left as it was.
@@ -286,11 +286,11 @@ pub async fn restore_file(
     last: &Bytes,
     plan: &RestorePlan,
     data_dir: &Path,
-    each: impl FnMut(u64, u64),
+    on_progress: impl FnMut(u64, u64),
 ) -> Result<RestoredState, BackupRestoreError> {
     let mut restoring = Restoring::begin(plan, Destination::Directory(data_dir))?;
     let taken = file
-        .read_all(each, |frame| restoring.member.push(frame))
+        .read_all(on_progress, |frame| restoring.member.push(frame))
         .await?;
     if taken != *last {
         return Err(BackupRestoreError::Changed(file.display_name().to_owned()));
@@ -325,11 +325,11 @@ mod tests {
     #[test]
     fn members_planned_apart_belong_to_one_cluster() {
         let members = [member("a", 3), member("b", 1), member("c", 2)];
-        let mut turned = members.to_vec();
-        turned.reverse();
+        let mut reversed = members.to_vec();
+        reversed.reverse();
         let plans = [
             plan(&snapshot(1), &members, "a", "", false).unwrap(),
-            plan(&snapshot(1), &turned, "b", "", false).unwrap(),
+            plan(&snapshot(1), &reversed, "b", "", false).unwrap(),
             plan(&snapshot(1), &members, "c", "", false).unwrap(),
         ];
         let ids = plans.each_ref().map(|plan| plan.node_id);
@@ -361,7 +361,7 @@ mod tests {
 
     #[test]
     fn members_that_make_no_sense_are_refused() {
-        for (members, says) in [
+        for (members, expected) in [
             (vec![member("a", 1), member("a", 2)], "a appears twice"),
             (
                 vec![member("a", 1), member("b", 1)],
@@ -370,7 +370,7 @@ mod tests {
             (vec![member("b", 1)], "a is not among the members"),
         ] {
             let error = plan(&snapshot(1), &members, "a", "", false).unwrap_err();
-            assert!(error.to_string().contains(says), "{error}");
+            assert!(error.to_string().contains(expected), "{error}");
         }
     }
 }

@@ -7,10 +7,10 @@ use quorate_runtime::millis;
 use crate::catalog::JITTER_MS;
 use crate::target::SnapshotName;
 
-/// The snapshots that can be deleted, of those of one cluster in the order of the log.
+/// The snapshots that can be deleted. `snapshots` must belong to one cluster and be in log order.
 ///
-/// The rest reach back `interval × (keep − 1)`, however many were saved off schedule. They are also at least `keep`, so
-/// that an outage or a wrong clock does not delete them all.
+/// The remaining snapshots cover `interval × (keep − 1)`, regardless of any unscheduled ones. At least `keep` remain,
+/// so that an outage or a wrong clock cannot cause all of them to be deleted.
 pub(crate) fn outdated(
     snapshots: &[SnapshotName],
     interval: Duration,
@@ -27,7 +27,7 @@ pub(crate) fn outdated(
 
 /// How long until the next snapshot is due.
 pub(crate) fn due_in(newest: Option<&SnapshotName>, interval: Duration, now_ms: u64) -> Duration {
-    // A snapshot from the future was taken by a wrong clock, and its age is unknown.
+    // A snapshot dated in the future was taken with a wrong clock, so its age is unknown.
     match newest.filter(|it| it.created_ms <= now_ms.saturating_add(JITTER_MS)) {
         Some(newest) => interval.saturating_sub(Duration::from_millis(
             now_ms.saturating_sub(newest.created_ms),
@@ -59,12 +59,12 @@ mod tests {
         assert_eq!(deleted(&[0, 100, 200, 300], 3, 300), 1);
         assert_eq!(deleted(&[0, 100, 200, 300], 1, 300), 3);
         assert_eq!(deleted(&[], 1, 300), 0);
-        // Gaps made extra snapshots.
+        // Gaps in the archive caused extra snapshots.
         assert_eq!(deleted(&[0, 100, 290, 295, 300], 3, 300), 1);
         assert_eq!(deleted(&[0, 100, 290, 295, 300], 3, 490), 2);
-        // The cluster was off, or the clock is ahead.
+        // The cluster was down, or the clock is ahead.
         assert_eq!(deleted(&[0, 100, 200], 3, 90_000), 0);
-        // The clock was ahead for the first one.
+        // The clock was ahead when the first snapshot was taken.
         assert_eq!(deleted(&[90_000, 100, 200, 300], 3, 300), 1);
     }
 

@@ -5,25 +5,25 @@ use std::time::Duration;
 
 use quorate_objects::ObjectStoreConfig;
 
-/// With the default number of snapshots, they reach back as far as files are kept by default.
+/// With the default `keep`, this interval makes the snapshots cover the default file retention.
 const DEFAULT_INTERVAL: Duration = Duration::from_secs(4 * 3600);
 
 /// The settings under `quorate.snapshot`.
 #[derive(Clone, Debug, PartialEq)]
 pub struct SnapshotConfig {
-    /// Time between two snapshots; `None` = four hours.
+    /// The interval between snapshots. `None` means four hours.
     pub schedule: Option<Duration>,
-    /// A directory that all replicas share, or a prefix on S3; empty = no backups.
+    /// A directory that all replicas share, or an S3 prefix. Empty disables backups.
     pub target: String,
-    /// The backup reaches back `schedule × (keep − 1)`, and has at least this many snapshots.
+    /// The backup covers `schedule × (keep − 1)`, and retains at least this many snapshots.
     pub keep: usize,
     /// The age keys with which backups are encrypted.
     pub encryption_key_file: Option<PathBuf>,
     /// Whether the cluster tests its backup by restoring it.
     pub verify: bool,
-    /// Time between two such tests.
+    /// The interval between test restores.
     pub verify_interval: Duration,
-    /// Bytes a second at which a replica that fell behind is sent a snapshot; 0 = no limit.
+    /// The rate limit for sending a Raft snapshot to a lagging replica, in bytes per second. 0 means no limit.
     pub transfer_rate: u64,
 }
 

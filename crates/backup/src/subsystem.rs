@@ -24,7 +24,7 @@ const LAG_MAX: Duration = Duration::from_secs(15);
 pub struct Backup {
     pub(crate) node: Arc<Node>,
     pub(crate) settings: watch::Sender<Arc<BackupSettings>>,
-    /// Opened on first use: a drill must not touch it, and a target that is down must not keep a replica from starting.
+    /// Opened on first use: a drill must not access the target, and an unavailable target must not block startup.
     pub(crate) target: OnceLock<Target>,
     pub(crate) scope: ArcSwapOption<Scope>,
     pub(crate) background: Handle,
@@ -33,9 +33,9 @@ pub struct Backup {
 /// The messages of the cluster-wide alarms about the backup.
 #[derive(Debug, Default)]
 pub struct BackupAlarms {
-    /// It lacks writes that are no longer recent.
+    /// The backup's lag exceeds the limit.
     pub behind: Option<String>,
-    /// The target has other clusters' backups, so a restore does not choose this one.
+    /// The target has other clusters' backups, so a restore does not choose this cluster by default.
     pub foreign: Option<String>,
     /// The last test restore failed.
     pub unverified: Option<String>,
@@ -43,7 +43,7 @@ pub struct BackupAlarms {
 
 impl Subsystem for Backup {
     fn begin_epoch(self: Arc<Self>, epoch: &Arc<Epoch>, loops: &mut Loops) {
-        // That cannot change in this epoch: the setting needs a restart, and only this leader records a target.
+        // Checking once per epoch is enough: setting a target needs a restart, and only this leader records one.
         if !self.is_expected() {
             return;
         }
@@ -58,7 +58,7 @@ impl Subsystem for Backup {
 }
 
 impl Backup {
-    /// A subsystem that runs once it is passed to [`Node::start`]. Its loops run in `background`.
+    /// Creates the subsystem, which runs once it is passed to [`Node::start`]. Its loops run on `background`.
     pub fn new(settings: BackupSettings, node: Arc<Node>, background: Handle) -> Arc<Self> {
         Arc::new(Self {
             node,
@@ -84,7 +84,7 @@ impl Backup {
         self.settings.send_replace(Arc::new(settings));
     }
 
-    /// Whether this replica's settings or the cluster's state call for a backup.
+    /// Whether a backup target is configured on this replica or recorded in the cluster's state.
     pub(crate) fn is_expected(&self) -> bool {
         !self.settings().snapshot.target.is_empty() || self.recorded().is_some()
     }
@@ -129,19 +129,19 @@ impl Backup {
         Some(self.scope.load().as_ref()?.progress.borrow().snapshot?.ms)
     }
 
-    /// The time from which on the backup's states need their binlogs and index files; `None` without a backup. It is 0
-    /// until the leader has read it from the archive.
+    /// Binlogs and index files that were in use at any point since this time must be kept for the backup. `None`
+    /// without a backup, and 0 until the leader has read the time from the archive.
     pub fn files_since_ms(&self) -> Option<u64> {
         Some(self.active_scope()?.progress.borrow().files_since_ms)
     }
 
-    /// Whether the backup lacks writes that are not recent. Only the leader knows.
+    /// Whether the backup's lag exceeds the alarm threshold. Always false on a follower.
     pub fn is_behind(&self) -> bool {
         let scope = self.active_scope();
         scope.is_some_and(|scope| scope.progress.borrow().lag() > LAG_MAX)
     }
 
-    /// The alarms, which only the leader knows.
+    /// The active backup alarms. Always empty on a follower.
     pub fn alarms(&self) -> BackupAlarms {
         let Some(scope) = self.active_scope() else {
             return BackupAlarms::default();

@@ -1,4 +1,4 @@
-//! Compares a target with this replica: whether it is the cluster's, and where the archive continues.
+//! Surveys a target: lists it, checks that it belongs to this cluster, and finds where the log archive continues.
 
 use std::time::Duration;
 
@@ -12,28 +12,28 @@ use crate::error::BackupError;
 use crate::subsystem::Backup;
 use crate::target::{RecordName, Target};
 
-/// Another replica can apply and archive an entry this much earlier.
+/// How long to wait for this replica to apply an entry that another replica has already archived.
 const APPLY_SKEW: Duration = Duration::from_secs(1);
 
-/// Where this replica's log continues the backup.
+/// How the archive can be continued from this replica's log.
 #[derive(Debug)]
 pub(crate) enum Continuation {
-    /// After the newest piece or snapshot.
+    /// The archive continues after its newest piece or snapshot.
     Chain(Chain),
-    /// Nowhere, because the cluster has no files yet.
+    /// The cluster has no files at the target yet.
     Empty,
-    /// Nowhere, for this reason, so a new snapshot is needed.
+    /// The archive cannot be continued, so a new snapshot is needed.
     Gap {
         reason: String,
-        /// The newest piece is corrupt, which its name does not show.
+        /// The newest piece is corrupt, although the catalog still lists it as restorable.
         is_corrupt: bool,
         files_since_ms: u64,
     },
-    /// The file at this place has entries that this replica does not have.
+    /// The named file or target has entries that this replica does not have.
     Unknown(String),
 }
 
-/// A target as it was listed.
+/// The result of listing a target.
 #[derive(Debug)]
 pub(crate) struct Survey {
     pub target: Target,
@@ -49,7 +49,7 @@ impl Survey {
     }
 }
 
-fn elsewhere(place: &str, recorded: &BackupDestination) -> BackupError {
+fn wrong_target(place: &str, recorded: &BackupDestination) -> BackupError {
     BackupError::Mismatch(format!(
         "{place} is not this cluster's backup target, which was last at {}: the cluster's record is missing there. Mount \
          the share, or correct quorate.snapshot.target and the S3 settings. To start a new backup there, run `quorate \
@@ -73,8 +73,8 @@ impl Backup {
         }
     }
 
-    /// The keys, if they can continue the backup.
-    pub(crate) fn fitting_keys(&self) -> Result<Encryption, BackupError> {
+    /// Reads the keys, and checks that they include the key that the backup is encrypted with.
+    pub(crate) fn matching_keys(&self) -> Result<Encryption, BackupError> {
         let keys = self.keys()?;
         let destination = self.node.state().backup().destination.clone();
         let required = destination.unwrap_or_default().key_id;
@@ -103,13 +103,13 @@ impl Backup {
         }
         let place = self.settings().store.redacted_url();
         let target = target.ok_or_else(|| match self.recorded() {
-            Some(recorded) => elsewhere(&place, &recorded),
+            Some(recorded) => wrong_target(&place, &recorded),
             None => BackupError::NoFile {
                 place,
                 problem: "does not exist",
             },
         })?;
-        // Pieces that were written before encryption was enabled are compared with the log, not trusted.
+        // Allow pieces from before encryption was enabled. This is safe because they are compared with the log.
         Ok(target.with_encryption(keys.allowing_unencrypted()))
     }
 
@@ -121,15 +121,15 @@ impl Backup {
                 self.recorded().unwrap_or_default().url
             )));
         }
-        self.open_target(self.fitting_keys()?).await
+        self.open_target(self.matching_keys()?).await
     }
 
     /// Checks that this replica could continue the backup if it became the leader.
     ///
     /// # Errors
-    /// [`BackupError::Mismatch`] if its settings lead elsewhere; another error if the target or key file cannot be read.
+    /// [`BackupError::Mismatch`] if its target or key is not the cluster's. Other errors if either cannot be read.
     pub async fn check_target(&self) -> Result<(), BackupError> {
-        // Read first, because a record is written before the state names it.
+        // Read the state before the target: a record is written before it is committed, so it must then exist.
         let Some(recorded) = self.recorded() else {
             return Ok(());
         };
@@ -140,11 +140,11 @@ impl Backup {
         };
         match target.has_record(&name).await? {
             true => Ok(()),
-            false => Err(elsewhere(target.display_name(), &recorded)),
+            false => Err(wrong_target(target.display_name(), &recorded)),
         }
     }
 
-    /// Lists the target.
+    /// Lists the target, checks that it is the cluster's, and finds where the archive continues.
     pub(crate) async fn survey(&self) -> Result<Survey, BackupError> {
         let (recorded, cluster_id) = (self.recorded(), self.node.consensus().cluster_id());
         let target = self.connect().await?;
@@ -153,7 +153,7 @@ impl Backup {
         if let Some(recorded) = recorded
             && !own.is_some_and(|own| own.has_record(recorded.target_id))
         {
-            return Err(elsewhere(target.display_name(), &recorded));
+            return Err(wrong_target(target.display_name(), &recorded));
         }
         let continuation = match own {
             Some(own) => self.continuation(&target, own).await?,
@@ -233,7 +233,7 @@ impl Backup {
             return Ok(());
         }
         let survey = crate::chain::hedged(Duration::ZERO, || self.survey()).await?;
-        // More pieces would make it look as if the cluster were still running beside its successor.
+        // If this cluster was replaced, new pieces would make it look as if it were still running.
         if survey
             .own()
             .is_some_and(|own| survey.catalog.successors(own).next().is_some())

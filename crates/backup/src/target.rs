@@ -28,15 +28,15 @@ pub(crate) use record::ClusterRecord;
 /// A snapshot file at a target.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ListedSnapshot {
-    /// Its name there.
+    /// The file name.
     pub name: String,
-    /// Its size in bytes.
+    /// The file size in bytes.
     pub bytes: u64,
-    /// The parts of its name, if a leader saved it.
+    /// The parsed name, or `None` for a manually saved snapshot.
     pub of: Option<SnapshotName>,
 }
 
-/// The files at the top of a target.
+/// The files in the root directory of a target.
 #[derive(Debug, Default)]
 pub(crate) struct TopLevel {
     /// Sorted by name.
@@ -49,14 +49,14 @@ pub(crate) struct TopLevel {
 pub struct Target {
     store: Arc<dyn ObjectStore>,
     root: Path,
-    /// Its path, if it is a local directory.
+    /// The path, if the target is a local directory.
     local: Option<PathBuf>,
     place: String,
     encryption: Encryption,
 }
 
 impl Target {
-    /// Opens the target at the URL of `config`: a path, `file:///path` or `s3://bucket/prefix`. `None`: it is a
+    /// Opens the target at the URL in `config`: a path, `file:///path` or `s3://bucket/prefix`. Returns `None` for a
     /// directory that does not exist.
     ///
     /// # Errors
@@ -90,7 +90,7 @@ impl Target {
         }
     }
 
-    /// The root of an object store, which messages call `place`.
+    /// A target at the root of `store`. `place` names it in messages.
     pub fn in_store(store: Arc<dyn ObjectStore>, place: &str) -> Self {
         Self {
             store,
@@ -101,7 +101,7 @@ impl Target {
         }
     }
 
-    /// The same target, whose files are read and written with these keys.
+    /// Sets the keys for reading and writing the target's files.
     pub fn with_encryption(self, encryption: Encryption) -> Self {
         Self { encryption, ..self }
     }
@@ -110,7 +110,7 @@ impl Target {
         &self.encryption
     }
 
-    /// Its name in messages.
+    /// The name of the target in messages.
     pub fn display_name(&self) -> &str {
         &self.place
     }
@@ -154,7 +154,7 @@ impl Target {
         Ok(found)
     }
 
-    /// A cluster that has a backup here, if any has.
+    /// The ID of any cluster that has a backup at this target.
     ///
     /// # Errors
     /// The directory or bucket cannot be listed.
@@ -172,12 +172,12 @@ impl Target {
         }
     }
 
-    /// Reads a small file. `None`: it does not exist.
+    /// Reads a small file, or returns `None` if it does not exist.
     async fn get(&self, name: &str, bytes_max: u64) -> Result<Option<Bytes>, BackupError> {
         let reading = async {
             match self.store.get(&self.path(name)).await {
                 Err(object_store::Error::NotFound { .. }) => Ok(None),
-                // It fails the caller's checks, like any other corrupt file.
+                // Return an oversized file as empty, so that the caller treats it as corrupt.
                 Ok(found) if found.meta.size > bytes_max => Ok(Some(Bytes::new())),
                 found => found?.bytes().await.map(Some),
             }
@@ -213,7 +213,7 @@ impl Target {
         with_stall_timeout("delete", &self.place_of(name), deleting).await
     }
 
-    /// Deletes a cluster's unfinished snapshots that were taken before `before_ms`. Only a local directory shows them.
+    /// Deletes a cluster's unfinished snapshots from before `before_ms`. Only local directories have such files.
     pub(crate) async fn delete_unfinished(
         &self,
         cluster_id: &str,

@@ -26,9 +26,9 @@ use crate::settings::Settings;
 /// What the backup requires of garbage collection.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct BackupRetention {
-    /// The backup lacks writes that are not recent, so it may need any file.
+    /// The backup is lagging, so it may need any file.
     pub is_behind: bool,
-    /// The backup needs the files that were in use at any time since this one, in Unix milliseconds.
+    /// The backup needs every file that was in use at any point since this time, in Unix milliseconds.
     pub files_since_ms: Option<u64>,
 }
 
@@ -36,7 +36,7 @@ pub struct BackupRetention {
 pub struct Coordinator {
     pub(crate) settings: watch::Sender<Arc<Settings>>,
     pub(crate) node: Arc<Node>,
-    /// Milvus keeps its sessions and metadata there.
+    /// The etcd server, in which Milvus keeps its sessions and metadata.
     pub(crate) etcd: Arc<EtcdServer>,
     pub(crate) retention: Box<dyn Fn() -> BackupRetention + Send + Sync>,
     pub(crate) data_nodes: Arc<dyn DataNodes>,
@@ -56,7 +56,7 @@ pub struct Coordinator {
 }
 
 impl Coordinator {
-    /// The current settings. Whoever works in rounds reads them anew in each.
+    /// The current settings. Loops should read them again in each round.
     pub fn settings(&self) -> Arc<Settings> {
         Arc::clone(&self.settings.borrow())
     }
@@ -67,7 +67,7 @@ impl Coordinator {
         self.wakes().wake_all();
     }
 
-    /// Sleeps for a time from the settings. If they change meanwhile, the new length counts, from the same start.
+    /// Sleeps for a duration taken from the settings. If the setting changes meanwhile, the deadline is recomputed.
     pub(crate) async fn sleep_for_setting(&self, length: impl Fn(&Settings) -> Duration) {
         let began = Instant::now();
         let mut settings = self.settings.subscribe();
@@ -94,21 +94,21 @@ impl Coordinator {
         self.objects.as_ref()
     }
 
-    /// Recent changes of what readers load.
+    /// Recent changes to the segments that readers should load.
     pub(crate) fn handoffs(&self) -> &Handoffs {
         self.consensus().store().machine().handoffs()
     }
 
-    /// The DataCoord's state in the epoch that this replica leads.
+    /// The DataCoord's in-memory state for the current epoch.
     ///
     /// # Errors
-    /// This replica does not lead, or does not serve yet.
+    /// This replica is not the leader, or is not serving yet.
     pub fn scope(&self) -> Result<Arc<Scope>> {
         let scope = self.scope.load_full();
         scope.ok_or_else(|| self.node.not_leading())
     }
 
-    /// The alarms that only the leader knows: about the object store's owner, and about too few or slow data nodes.
+    /// The alarms that only the leader can detect: object store ownership, and too few or slow data nodes.
     pub fn leader_alarms(&self) -> Vec<(Alarm, String)> {
         let Some(scope) = self.scope.load_full() else {
             return Vec::new();
@@ -127,7 +127,7 @@ impl Coordinator {
         alarms
     }
 
-    /// The state as applied here, without a barrier.
+    /// Locks the local state without a read barrier, so it may be stale.
     pub(crate) fn state(&self) -> RwLockReadGuard<'_, State> {
         self.node.state()
     }

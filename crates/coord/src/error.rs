@@ -7,13 +7,13 @@ use quorate_rpc::status::Code;
 
 use crate::reported_logs::LogProblem;
 
-/// There is no such segment, in Milvus's words.
+/// The "segment not found" error, with Milvus's message.
 pub(crate) fn no_segment(id: SegmentId) -> ApiError {
     let detail = format!("segment not found[segment={id}]");
     ApiError::Rejected(RejectReason::SegmentNotFound, detail)
 }
 
-/// There is no such index, in Milvus's words. Without a name, this is how Milvus reports an empty list.
+/// The "index not found" error, with Milvus's message. With an empty name, it is how Milvus reports an empty list.
 pub(crate) fn no_index(name: &str) -> ApiError {
     let text = format!("index not found[indexName={}]", truncate(name));
     match name {
@@ -51,7 +51,7 @@ mod tests {
             let from_memory = stale.client_error(error);
             assert!(from_memory.is_transport(), "{from_memory}");
         }
-        // The second is a collection without indexes.
+        // `no_index("")` means that the collection has no indexes.
         for other in [
             ApiError::Invalid("no segment is named".into()),
             no_index(""),

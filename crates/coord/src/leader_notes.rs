@@ -14,27 +14,24 @@ use crate::leader::{NodeLease, NodeOrder, Scope};
 use crate::loops::balance;
 use crate::settings::LeaderPolicy;
 
-/// The leases of data nodes, and why some nodes cannot be called.
+/// The data nodes' leases, and the error for each unreachable node.
 type NodeNotes = (
     BTreeMap<DataNodeId, NodeLease>,
     BTreeMap<DataNodeId, String>,
 );
 
-/// What a leader has in memory beside the state, for listings.
+/// Access to the leader's in-memory state for a listing. On a follower, methods that need it fail with `NotLeader`.
 pub(crate) enum LeaderNotes {
-    /// This replica leads. The second part says whether any data node takes work, once that was asked.
+    /// This replica is the leader. The `OnceLock` caches whether any data node can accept work.
     Known(Arc<Scope>, OnceLock<bool>),
-    /// The answer goes without.
+    /// The read is stale, so the response omits the leader's in-memory state.
     Missing,
-    /// Another replica leads, and must answer if any of it is asked for.
+    /// Another replica is the leader, and must serve the request if the response needs its in-memory state.
     Elsewhere,
 }
 
 impl Coordinator {
-    /// What a leader has in memory beside the state.
-    ///
-    /// # Errors
-    /// This replica does not lead, and the answer is to be linearizable.
+    /// The leader's in-memory state for a read. Fails for a linearizable read if this replica is not the leader.
     pub(crate) fn notes(&self, consistency: Consistency) -> Result<LeaderNotes> {
         Ok(match consistency {
             Consistency::Linearizable => LeaderNotes::Known(self.scope()?, OnceLock::new()),
@@ -45,10 +42,7 @@ impl Coordinator {
 }
 
 impl LeaderNotes {
-    /// None: the answer goes without.
-    ///
-    /// # Errors
-    /// `NotLeader`: another replica must answer.
+    /// The leader's scope, or `None` for a stale read. Fails with `NotLeader` if the request must be forwarded.
     fn scope(&self) -> Result<Option<&Arc<Scope>>> {
         match self {
             Self::Known(scope, _) => Ok(Some(scope)),
@@ -57,14 +51,10 @@ impl LeaderNotes {
         }
     }
 
-    /// Why an order is not carried out, as a text; empty if no problem is known. `node` is the data node that has the
-    /// order.
-    ///
-    /// # Errors
-    /// `NotLeader`: another replica must answer.
+    /// Why `order` is not being executed, or empty if no problem is known. `node` is its assigned data node.
     pub(crate) fn hindrance(&self, order: &NodeOrder, node: Option<DataNodeId>) -> Result<String> {
         let scope = self.scope()?;
-        // A listing can have many thousand orders that no data node has yet.
+        // Cached, because a listing can contain thousands of unassigned orders.
         if let Self::Known(scope, has_nodes) = self
             && node.is_none()
             && !*has_nodes.get_or_init(|| scope.has_live_nodes())
@@ -74,13 +64,10 @@ impl LeaderNotes {
         Ok(scope.map_or_else(String::new, |scope| scope.orders.describe(order)))
     }
 
-    /// What is wrong with a segment's files; empty if nothing is known.
-    ///
-    /// # Errors
-    /// `NotLeader`: another replica must answer.
+    /// What is wrong with a segment's files, or empty if no problem is known.
     pub(crate) fn file_problem(&self, state: &State, segment: SegmentId) -> Result<String> {
         let mut alarms = state.noted_replicas().iter().flat_map(|note| &note.alarms);
-        // Without the alarm there is nothing that only the leader could add.
+        // Unless the alarm is raised, the leader has no findings, so a follower can respond.
         if matches!(self, Self::Elsewhere)
             && alarms.all(|alarm| alarm.name != Alarm::FilesMissing.name())
         {
@@ -91,32 +78,22 @@ impl LeaderNotes {
             .map_or_else(String::new, |scope| scope.object_findings.problem(segment)))
     }
 
-    /// Leases of data nodes, and why some nodes cannot be called.
-    ///
-    /// # Errors
-    /// `NotLeader`: another replica must answer.
     pub(crate) fn nodes(&self) -> Result<NodeNotes> {
-        let told = |scope: &Arc<Scope>| {
+        let read_notes = |scope: &Arc<Scope>| {
             // One lock at a time: `Scope::live_nodes` takes them in the other order.
             let leases = scope.leases.lock().clone();
             (leases, scope.unreachable.lock().clone())
         };
-        Ok(self.scope()?.map(told).unwrap_or_default())
+        Ok(self.scope()?.map(read_notes).unwrap_or_default())
     }
 
-    /// In what a data node is slow, for people; empty: in nothing.
-    ///
-    /// # Errors
-    /// `NotLeader`: another replica must answer.
+    /// Describes which operations are slow on a data node. Empty if none is.
     pub(crate) fn slow_in(&self, node: DataNodeId) -> Result<String> {
         let scope = self.scope()?;
         Ok(scope.map_or_else(String::new, |scope| scope.speeds.slow_in(node)))
     }
 
-    /// Why channels stay with their data nodes, by name.
-    ///
-    /// # Errors
-    /// `NotLeader`: another replica must answer.
+    /// Why the balancer leaves each channel on its current data node, by channel name.
     pub(crate) fn stays(
         &self,
         state: &State,

@@ -34,7 +34,7 @@ pub(crate) fn add_all(coordinator: &Arc<Coordinator>, scope: &Arc<Scope>, loops:
             loops.add_on(&coordinator.background, $name, coordinator, scope, $run)
         };
     }
-    // Loops that change collections, and what belongs to them.
+    // For loops that change collection metadata. They pause during a Milvus metadata migration.
     macro_rules! add_settled {
         ($name:literal, $run:expr) => {
             add!($name, |coordinator, scope| run_settled(
@@ -44,7 +44,7 @@ pub(crate) fn add_all(coordinator: &Arc<Coordinator>, scope: &Arc<Scope>, loops:
             ))
         };
     }
-    // Loops that contact Milvus, or write outside the replicas' directories.
+    // For loops that contact Milvus or write outside the data directories. They do not run in a drill.
     macro_rules! add_outbound {
         ($add:ident, $name:literal, $run:expr) => {
             $add!($name, move |coordinator, scope| run_after_drill(
@@ -77,7 +77,7 @@ pub(crate) fn add_all(coordinator: &Arc<Coordinator>, scope: &Arc<Scope>, loops:
     add_outbound!(add, "root-coord", milvus::root_coord::follow::run);
 }
 
-/// Runs a loop unless the cluster is a drill. A drill ends when it adopts an object store.
+/// Runs a loop once the cluster is not a drill. A drill becomes a normal cluster when it adopts an object store.
 async fn run_after_drill<F>(
     coordinator: Arc<Coordinator>,
     scope: Arc<Scope>,
@@ -94,7 +94,7 @@ async fn run_after_drill<F>(
     run(coordinator, scope).await;
 }
 
-/// Runs a loop while the metadata of a Milvus does not move. After a move it begins anew, and looks at everything.
+/// Runs a loop except during a Milvus metadata migration. After a migration the loop restarts and rescans everything.
 async fn run_settled<F>(
     coordinator: Arc<Coordinator>,
     scope: Arc<Scope>,
@@ -117,10 +117,10 @@ async fn run_settled<F>(
     }
 }
 
-/// The sender is in the scope, so this ends with `wanted`.
-async fn wait_for(told: &mut watch::Receiver<bool>, wanted: bool) {
-    while *told.borrow_and_update() != wanted {
-        if told.changed().await.is_err() {
+/// Waits until the value is `wanted`. The channel cannot close first, because the scope owns the sender.
+async fn wait_for(receiver: &mut watch::Receiver<bool>, wanted: bool) {
+    while *receiver.borrow_and_update() != wanted {
+        if receiver.changed().await.is_err() {
             return;
         }
     }

@@ -19,7 +19,7 @@ use crate::wire::path_of;
 
 pub(crate) use file::{ExpectedFile, ExpectedSize, FileState, PARALLEL, examine_files};
 
-/// A page ends after this many segments, or with the one that reaches this many files.
+/// A page ends after this many segments, or once it has reached [`PAGE_FILES`] files.
 const PAGE_SEGMENTS: usize = 256;
 const PAGE_FILES: usize = 2000;
 
@@ -27,7 +27,7 @@ impl Coordinator {
     /// Checks the next page of segments.
     ///
     /// # Errors
-    /// There is no object store, it failed, or this replica does not lead.
+    /// No object store is configured, the store failed, or this replica is not the leader.
     pub async fn check_objects(
         &self,
         request: CheckObjectsRequest,
@@ -76,7 +76,7 @@ impl Coordinator {
         }
     }
 
-    /// Checks the damaged segments again: they may have been dropped, or their files restored.
+    /// Rechecks the segments with known problems: they may have been dropped, or their files restored.
     pub(crate) async fn recheck_objects(&self, scope: &Scope) -> Result<()> {
         let ids = scope.object_findings.segments();
         let mut left = &ids[..];
@@ -87,7 +87,7 @@ impl Coordinator {
         Ok(())
     }
 
-    /// Checks the first of these segments, as many as fill a page, and updates the findings and the alarm.
+    /// Checks one page of segments from the start of `ids`, and updates the findings and the alarm.
     async fn check_segments(
         &self,
         scope: &Scope,
@@ -110,7 +110,7 @@ impl Coordinator {
         };
         let mut collections: BTreeMap<i64, CollectionBytes> = BTreeMap::new();
         for &id in &checked {
-            // Read again: files may be deleted as soon as the metadata no longer needs them.
+            // Read the list again: garbage collection may have legitimately deleted files during the check.
             let files = self.expected_files(id)?;
             let files = files
                 .iter()
@@ -192,7 +192,7 @@ impl Coordinator {
             else {
                 continue;
             };
-            // A build records only the sum of its sizes. Quorate's data nodes write one file.
+            // A build records only the total size of its files. Quorate's data nodes write a single file.
             let bytes = match built.paths.len() {
                 1 if !is_milvus => built.serialized_bytes.max(1),
                 _ => 1,
@@ -208,13 +208,13 @@ impl Coordinator {
     }
 }
 
-/// The path of an index file without the store's root, which a data node reports as part of it.
+/// Strips the store's root prefix, which data nodes include in the paths of index files.
 fn below_root(path: &str) -> &str {
     let root = path.rfind("/index_files/").map_or(0, |at| at + 1);
     &path[root..]
 }
 
-/// Adds what is wrong with these files; `None` if nothing is.
+/// Adds the problems of `files` to `segment`. Returns `None` if there are none.
 fn with_problems<'a>(
     mut segment: DamagedSegment,
     files: impl Iterator<Item = (&'a ExpectedFile, FileState)>,

@@ -47,20 +47,19 @@ use quorate_rpc::status;
 
 use crate::error::{ApiError, Result};
 
-/// Most positions in one request, of segments or channels.
+/// The maximum number of segment or channel positions in one request.
 pub const POSITIONS_MAX: usize = 10_000;
 
-/// Refuses a request that names too many of something, because its cost grows with them.
-fn at_most(most: usize, count: usize, what: &str) -> Result<()> {
-    if count > most {
+/// Rejects a request with more than `max` items, to bound its cost.
+fn at_most(max: usize, count: usize, what: &str) -> Result<()> {
+    if count > max {
         return Err(ApiError::Invalid(format!(
-            "{count} {what} in one request; at most {most} are allowed"
+            "{count} {what} in one request; at most {max} are allowed"
         )));
     }
     Ok(())
 }
 
-/// Ids of a request as segments.
 fn segment_ids(ids: &[i64]) -> Vec<SegmentId> {
     ids.iter().copied().map(SegmentId).collect()
 }
@@ -70,9 +69,9 @@ pub(crate) fn source_of(base: Option<&MsgBase>) -> Option<DataNodeId> {
     base.and_then(|base| DataNodeId::unless_zero(base.source_id))
 }
 
-/// Success, or an error if something in the request was skipped because it is impossible.
-fn taken_but(refused: Option<InvalidFact>) -> Result<common::Status> {
-    match refused {
+/// Returns success, or an error if an invalid part of the request was skipped.
+fn taken_but(skipped: Option<InvalidFact>) -> Result<common::Status> {
+    match skipped {
         None => Ok(status::ok()),
         Some(problem) => Err(ApiError::Invalid(problem.to_string())),
     }

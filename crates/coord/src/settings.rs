@@ -1,4 +1,4 @@
-//! The coordinator's settings. The server fills them from the settings file.
+//! The DataCoord's settings. The server fills them from the configuration file.
 
 mod gc;
 mod work;
@@ -13,7 +13,7 @@ use crate::milvus::Mode;
 pub use gc::GcConfig;
 pub use work::{CompactionConfig, WorkConfig};
 
-/// All settings of the coordinator.
+/// All settings of the DataCoord.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Settings {
     /// Segments, flushes, channels, and jobs of data nodes.
@@ -22,14 +22,14 @@ pub struct Settings {
     pub object_store: ObjectStoreConfig,
     /// Whether this cluster is Milvus's DataCoord.
     pub mode: Mode,
-    /// The roles of certificates, as data nodes get them; empty while callers need none.
+    /// The roles of client certificates, in the form sent to data nodes. Empty if clients need no certificate.
     pub certificate_roles: String,
-    /// This replica's DataCoord port; `None`: Milvus uses the client port.
+    /// This replica's DataCoord port. With `None`, Milvus uses the client port.
     pub datacoord_port: Option<u16>,
 }
 
 impl Settings {
-    /// Where Milvus reaches this replica, which has this client address.
+    /// The address at which Milvus reaches the replica that has `client_addr`.
     pub fn datacoord_address(&self, client_addr: &str) -> String {
         match (self.datacoord_port, client_addr.rsplit_once(':')) {
             (Some(port), Some((host, _))) => format!("{host}:{port}"),
@@ -37,7 +37,7 @@ impl Settings {
         }
     }
 
-    /// The address in the DataCoord's session while this replica leads.
+    /// The address to publish in the DataCoord's session while this replica is the leader.
     pub(crate) fn session_address(&self, client_addr: &str) -> String {
         match self.mode.milvus().map(|milvus| &milvus.datacoord_address) {
             Some(address) if !address.is_empty() => address.clone(),
@@ -46,30 +46,30 @@ impl Settings {
     }
 }
 
-/// Settings by which the leader decides.
+/// The settings that govern the leader's decisions.
 #[derive(Clone, Debug, PartialEq)]
 pub struct LeaderPolicy {
     /// Settings of the planners.
     pub plan: plan::PlanPolicy,
-    /// Life of a grant (`segment.assignmentExpiration`).
+    /// How long a grant is valid (`segment.assignmentExpiration`).
     pub assignment_expiration: Duration,
-    /// Least time between two flush dispatches of a segment (`segmentFlushInterval`).
+    /// The minimum interval between two flush requests for a segment (`segmentFlushInterval`).
     pub flush_interval: Duration,
     /// Period at which channel states are advanced (`channel.checkInterval`).
     pub channel_check_interval: Duration,
     /// Time a watch or release may go without progress (`channel.watchTimeoutInterval`).
     pub channel_watch_timeout: Duration,
-    /// Deadline of one channel operation call (`channel.notifyChannelOperationTimeout`).
+    /// The timeout of one channel operation RPC (`channel.notifyChannelOperationTimeout`).
     pub channel_notify_timeout: Duration,
-    /// Lease of a data node.
+    /// The duration of a data node's lease.
     pub node_lease: Duration,
-    /// How often data nodes renew it.
+    /// How often data nodes renew their leases.
     pub node_heartbeat: Duration,
-    /// Compactions.
+    /// Compaction settings.
     pub compaction: CompactionConfig,
-    /// Index builds, and pauses after failures.
+    /// Settings for index builds, and for backoff after failures.
     pub work: WorkConfig,
-    /// Garbage collection.
+    /// Garbage collection settings.
     pub gc: GcConfig,
 }
 

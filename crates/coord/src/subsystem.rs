@@ -20,16 +20,16 @@ use crate::settings::Settings;
 
 /// The DataCoord's clients for other systems. The simulation replaces them.
 pub struct Clients {
-    /// For data nodes and index nodes.
+    /// The client for data nodes and index nodes.
     pub data_nodes: Arc<dyn DataNodes>,
-    /// For Milvus's RootCoord.
+    /// The client for Milvus's RootCoord.
     pub root_coord: Arc<dyn RootCoord>,
-    /// For the object store. Without one, no garbage is collected.
+    /// The client for the object store. Without it, garbage collection is disabled.
     pub objects: Option<Arc<dyn Objects>>,
 }
 
 impl Coordinator {
-    /// A subsystem that runs once it is passed to [`Node::start`]. Its loops run in `background`.
+    /// Creates the subsystem, which runs once it is passed to [`Node::start`]. Its loops run on `background`.
     pub fn new(
         settings: Settings,
         node: Arc<Node>,

@@ -8,35 +8,35 @@ use http::{HeaderMap, Request, StatusCode};
 use crate::link::{Link, Part};
 use crate::reason::Reason;
 
-/// Takes requests that have arrived whole, to answer many of them at a time. It is asked before the service.
+/// Serves complete requests in batches. Each is offered to the fast path before it takes the regular path.
 pub trait FastPath: Send + 'static {
-    /// Takes a call, or returns it for the service. It must not block: the connection waits meanwhile.
-    fn take(&mut self, call: FastRequest) -> Option<FastRequest>;
+    /// Accepts a request, or returns it for the regular path. Blocking here would stall the connection.
+    fn take(&mut self, request: FastRequest) -> Option<FastRequest>;
 }
 
-/// A request that has arrived whole, and the way for its answer.
+/// A fully received request, and the handle for responding to it.
 #[derive(Debug)]
 pub struct FastRequest {
     /// The request.
     pub request: Request<Bytes>,
-    /// Where its answer goes.
+    /// The handle for sending the response.
     pub reply: Reply,
 }
 
-/// The way back to a caller. Dropped without an answer, it tells the caller that the call failed.
+/// The handle for responding to a request. Dropping it without a response resets the stream.
 #[derive(Debug)]
 pub struct Reply {
-    /// None once there is an answer.
+    /// `None` once the handle has been used.
     link: Option<Arc<Link>>,
     stream: u32,
 }
 
-/// A complete answer.
+/// A complete response.
 #[derive(Clone, Debug)]
 pub struct FastResponse {
-    /// Status and headers. Answers that are alike share them.
+    /// The status and headers, shared between similar responses.
     pub head: Arc<(StatusCode, HeaderMap)>,
-    /// The body, and the trailers behind it, which are shared likewise. None: the head says everything.
+    /// The body and the shared trailers. `None` for a response that has only headers.
     pub rest: Option<(Bytes, Arc<HeaderMap>)>,
 }
 
@@ -48,17 +48,17 @@ impl Reply {
         }
     }
 
-    /// Answers the call. All answers that are sent before the connection has its turn leave together.
-    pub fn send(mut self, answer: FastResponse) {
-        self.end(Part::Whole(answer));
+    /// Sends the response. Responses that are queued before the connection's task next runs are written together.
+    pub fn send(mut self, response: FastResponse) {
+        self.end(Part::Whole(response));
     }
 
-    /// Has the service answer the request after all.
+    /// Hands a request that the fast path had accepted over to the regular path.
     pub fn pass_on(mut self, request: Request<Bytes>) {
         self.end(Part::PassOn(Box::new(request)));
     }
 
-    /// The service answers instead.
+    /// Drops the handle without resetting the stream, because the regular path will respond.
     pub(crate) fn forgo(mut self) {
         self.link = None;
     }

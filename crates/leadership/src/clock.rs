@@ -18,20 +18,20 @@ use super::physical::Physical;
 use crate::error::{ApiError, Result};
 use crate::proposer::Proposer;
 
-/// How far the timestamps may run ahead of physical time when many are asked for.
+/// How far timestamps may run ahead of physical time under heavy allocation.
 const LEAD_MS_MAX: u64 = 1000;
 
 /// Allocates the leader's timestamps for one epoch.
 pub struct TimestampAllocator {
     term: u64,
     physical: Physical,
-    /// The bound the last leader left.
+    /// The bound that the previous leader reserved.
     inherited: Ts,
     window: Duration,
     proposer: Proposer,
     times: Mutex<Times>,
     extending: tokio::sync::Mutex<()>,
-    /// Notified by calls that leave little of the window.
+    /// Notified when an allocation leaves less than half of the window.
     is_low: Notify,
 }
 
@@ -43,7 +43,7 @@ struct Times {
 }
 
 impl TimestampAllocator {
-    /// Starts at the bound that the last leader left, or slightly later.
+    /// Starts at the previous leader's `bound`, or slightly later.
     pub(crate) fn new(
         term: u64,
         clocks: Arc<dyn Clocks>,
@@ -66,36 +66,35 @@ impl TimestampAllocator {
         }
     }
 
-    /// A time for stamping commands: not unique, never handed out.
+    /// The current time, for stamping commands. It is not unique, so it must not be allocated to a client.
     pub fn stamp(&self) -> Ts {
         self.physical.now().max(self.times.lock().last)
     }
 
-    /// Milliseconds by which time jumped forward within the last `wait`. Something may look older than it is by as
-    /// much.
+    /// How far time has jumped forward within the last `wait`, in ms. Ages may be overestimated by that much.
     pub fn jumped_ms(&self, wait: Duration) -> u64 {
         self.physical.jumped_ms(wait)
     }
 
-    /// What the wall clocks of all replicas show.
+    /// The current readings of the replicas' wall clocks.
     pub fn wall_clocks(&self) -> WallClocks {
         self.physical.wall_clocks()
     }
 
-    /// Continues timestamps from a later time, which is on the log already.
+    /// Advances the clock to `to`, which must already be committed to the log.
     pub fn jump_to(&self, to: Ts) {
         self.physical.jump_to(to);
     }
 
-    /// Records that all ages grew by `ms` at once: tolerances that are running wait for as much longer.
+    /// Records that all ages grew by `ms` at once, so that running grace periods are extended by the same amount.
     pub fn add_jump(&self, ms: u64) {
         self.physical.add_jump(ms);
     }
 
-    /// Writes the time to the log if the time there is older than `age`, so that the next leader knows how late it is.
+    /// Writes the current time to the log if the logged time is older than `age`. The next leader starts from it.
     ///
     /// # Errors
-    /// As for [`alloc`](Self::alloc).
+    /// The window could not be extended: there is no quorum, or leadership was lost.
     pub async fn persist_time(&self, age: Duration) -> Result<()> {
         let age_ms = millis(age);
         if self.physical.now().ms_since(self.times.lock().bound) < age_ms {
@@ -104,16 +103,16 @@ impl TimestampAllocator {
         self.extend().await
     }
 
-    /// For how long time has run evenly: since the epoch began, or since the last jump.
+    /// The time since the last clock jump, or since the start of the epoch if there was no jump.
     pub fn even_for(&self) -> Duration {
         self.physical.even_for()
     }
 
-    /// Allocates `count` timestamps in a row and returns the first. They are unique whoever leads, but only a leader
-    /// may say that they are the latest.
+    /// Allocates `count` consecutive timestamps and returns the first. They are unique across leaders, but they are
+    /// known to be the latest only after leadership is confirmed.
     ///
     /// # Errors
-    /// The window could not be extended: no quorum, or leadership is gone.
+    /// The window could not be extended: there is no quorum, or leadership was lost.
     pub async fn alloc(&self, count: u32) -> Result<Ts> {
         loop {
             if let Some(first) = self.take(count) {
@@ -128,58 +127,58 @@ impl TimestampAllocator {
         let mut times = self.times.lock();
         let first = physical.max(Ts(times.last.0 + 1));
         let last = Ts(first.0.checked_add(u64::from(count.max(1)) - 1)?);
-        let with_stall_timeout = last.ms() <= physical.ms() + LEAD_MS_MAX;
-        if last >= times.bound || !with_stall_timeout {
+        let is_within_lead = last.ms() <= physical.ms() + LEAD_MS_MAX;
+        if last >= times.bound || !is_within_lead {
             return None;
         }
         times.last = last;
-        if self.has_little_left(&times) {
+        if self.is_window_low(&times) {
             self.is_low.notify_one();
         }
         Some(first)
     }
 
-    fn has_little_left(&self, times: &Times) -> bool {
+    fn is_window_low(&self, times: &Times) -> bool {
         let left_ms = times.bound.ms_since(times.last);
         u128::from(left_ms) < self.window().as_millis() / 2
     }
 
-    /// The configured window. On a slow network it is longer, so that half of it outlasts the commit that extends it.
+    /// The configured window, enlarged on a slow network so that half of it outlasts the commit that extends it.
     fn window(&self) -> Duration {
         self.window + self.proposer.quorum_distance().unwrap_or_default() * 2
     }
 
-    /// Waits until calls have left little of the window, and extends it.
+    /// Waits until less than half of the window is left, then extends it.
     ///
     /// # Errors
-    /// As for [`alloc`](Self::alloc).
+    /// The window could not be extended: there is no quorum, or leadership was lost.
     pub async fn extend_in_time(&self) -> Result<()> {
         self.is_low.notified().await;
-        // The window may have been extended since.
-        let has_little_left = self.has_little_left(&self.times.lock());
-        match has_little_left {
+        // Another task may have extended the window since the notification.
+        let is_window_low = self.is_window_low(&self.times.lock());
+        match is_window_low {
             true => self.extend().await,
             false => Ok(()),
         }
     }
 
-    /// Extends the window. Calls that wait for this share one proposal.
+    /// Extends the window. Concurrent callers share one proposal.
     async fn extend(&self) -> Result<()> {
         let before = self.times.lock().bound;
-        let _single = self.extending.lock().await;
+        let _guard = self.extending.lock().await;
         if self.times.lock().bound != before {
             return Ok(());
         }
         let (physical, last) = (self.physical.now(), self.times.lock().last);
         if last.ms() > physical.ms() + LEAD_MS_MAX / 2 {
-            // Too many were asked for: let physical time catch up rather than run away from it.
+            // Allocation is outrunning physical time, so let physical time catch up.
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
         let window_ms = millis(self.window());
         let bound = self.physical.now().max(last).plus_ms(window_ms);
         let command = Command::AdvanceClock(pb::AdvanceClock { bound: bound.0 });
         let stamped = fenced(self.term, physical, command);
-        // The first window of an epoch is needed even while other writes are refused.
+        // An epoch cannot start without its first window, so reserve it even while disks are nearly full.
         let submitted = if before == self.inherited {
             self.proposer.propose_essential(stamped).await
         } else {

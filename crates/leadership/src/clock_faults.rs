@@ -1,4 +1,4 @@
-//! The text of the alarm about the replicas' clocks.
+//! Builds the message of the alarm about the replicas' clocks.
 
 use std::time::Duration;
 
@@ -12,19 +12,19 @@ use tokio::time::Instant;
 
 use crate::clock_gap::ClockGap;
 
-/// How long a fault is reported after it was seen last: it may come back, and the operator may have been away.
-const TOLD: Duration = Duration::from_secs(600);
+/// How long a fault is still reported after it was last seen, so that an operator notices an intermittent one.
+const REPORT_DURATION: Duration = Duration::from_secs(600);
 /// Shorter jumps are not reported: a restarted cluster or a suspended machine causes them.
-const JUMP_TOLD_MS: u64 = 600_000;
+const REPORTED_JUMP_MIN_MS: u64 = 600_000;
 
-/// Faults of the clocks that this replica has seen.
+/// The last clock fault that this replica saw, and when.
 #[derive(Debug, Default)]
 pub struct ClockFaults(Mutex<Option<(Instant, Fault)>>);
 
-/// A fault, for people.
+/// The message that describes a fault.
 #[derive(Debug)]
 struct Fault {
-    /// Whose clock it is, with its verb: while the fault lasts, and after that.
+    /// The start of the sentence, in the present tense and in the past tense.
     subjects: [&'static str; 2],
     rest: String,
 }
@@ -40,9 +40,9 @@ impl Fault {
 }
 
 impl ClockFaults {
-    /// Compares the clocks with each other, and on the leader with the cluster's time, which is `now`.
-    pub(crate) fn update(&self, time: &TimeRow, now: Option<Ts>, shown: WallClocks) {
-        if let Some(fault) = fault(time, now, shown) {
+    /// Compares the replicas' clocks with each other. The leader also compares them with the cluster's time, `now`.
+    pub(crate) fn update(&self, time: &TimeRow, now: Option<Ts>, readings: WallClocks) {
+        if let Some(fault) = fault(time, now, readings) {
             let mut seen = self.0.lock();
             if seen.is_none() {
                 tracing::warn!("{}", fault.present());
@@ -51,10 +51,10 @@ impl ClockFaults {
         }
     }
 
-    /// What is wrong with the clocks or was a while ago, and what to do. A jump counts after `confirm` at the latest.
+    /// The alarm message for a current or recent fault. `confirm` is the longest wait before a jump counts toward ages.
     pub(crate) fn text(&self, state: &State, confirm: Duration) -> Option<String> {
         let mut seen = self.0.lock();
-        *seen = seen.take().filter(|(at, _)| at.elapsed() < TOLD);
+        *seen = seen.take().filter(|(at, _)| at.elapsed() < REPORT_DURATION);
         let jump = jump(state, confirm);
         let fault = seen.as_ref().map(|(at, fault)| match at.elapsed() {
             now if now < Duration::from_secs(5) => fault.present(),
@@ -65,19 +65,19 @@ impl ClockFaults {
     }
 }
 
-fn fault(time: &TimeRow, now: Option<Ts>, shown: WallClocks) -> Option<Fault> {
-    let ahead_ms = shown
+fn fault(time: &TimeRow, now: Option<Ts>, readings: WallClocks) -> Option<Fault> {
+    let ahead_ms = readings
         .at_most_ms
-        .map_or(0, |ms| shown.own_ms.saturating_sub(ms));
-    let behind_ms = shown
+        .map_or(0, |ms| readings.own_ms.saturating_sub(ms));
+    let behind_ms = readings
         .reached_ms
-        .map_or(0, |ms| ms.saturating_sub(shown.own_ms));
+        .map_or(0, |ms| ms.saturating_sub(readings.own_ms));
     let differs = |ms: u64, how: &str| {
-        let told = format_duration(ms);
+        let amount = format_duration(ms);
         Fault {
             subjects: ["this machine's clock is", "this machine's clock was"],
             rest: format!(
-                "{told} {how} those of the other replicas; the cluster's time does not depend on it, but it should be \
+                "{amount} {how} those of the other replicas; the cluster's time does not depend on it, but it should be \
                  corrected"
             ),
         }
@@ -88,24 +88,24 @@ fn fault(time: &TimeRow, now: Option<Ts>, shown: WallClocks) -> Option<Fault> {
     if behind_ms > APART_MS {
         return Some(differs(behind_ms, "behind"));
     }
-    let (ms, how) = match ClockGap::of(time, now?, shown) {
+    let (ms, how) = match ClockGap::of(time, now?, readings) {
         ClockGap::Ahead(ms) if time.ahead_ms.abs_diff(ms) > APART_MS => (ms, "ahead of"),
         ClockGap::Behind(ms) => (ms, "behind"),
         _ => return None,
     };
-    (ms >= JUMP_TOLD_MS).then(|| {
-        let told = format_duration(ms);
+    (ms >= REPORTED_JUMP_MIN_MS).then(|| {
+        let amount = format_duration(ms);
         Fault {
             subjects: ["the replicas' clocks are", "the replicas' clocks were"],
-            rest: format!("{told} {how} the cluster's time; check that they are correct"),
+            rest: format!("{amount} {how} the cluster's time; check that they are correct"),
         }
     })
 }
 
-/// A jump in the state that is not counted yet.
+/// Describes a recorded clock jump that does not count toward ages yet.
 fn jump(state: &State, confirm: Duration) -> Option<String> {
     let time = state.time();
-    if time.ahead_ms < JUMP_TOLD_MS {
+    if time.ahead_ms < REPORTED_JUMP_MIN_MS {
         return None;
     }
     let waits_ms = confirm.as_millis().min(time.ahead_ms.into());
@@ -125,7 +125,7 @@ mod tests {
     const DAY_MS: u64 = 86_400_000;
     const NOW: Ts = Ts((10 * DAY_MS) << 18);
 
-    fn told(faults: &ClockFaults) -> Option<String> {
+    fn alarm_text(faults: &ClockFaults) -> Option<String> {
         faults.text(&State::new(), Duration::from_secs(3600))
     }
 
@@ -134,29 +134,29 @@ mod tests {
         let (faults, time) = (ClockFaults::default(), TimeRow::default());
         let right = NOW.ms();
         faults.update(&time, Some(NOW), WallClocks::of(right, [right, right], 3));
-        assert_eq!(told(&faults), None);
+        assert_eq!(alarm_text(&faults), None);
         let wrong = WallClocks::of(right + 365 * DAY_MS, [right, right], 3);
         faults.update(&time, None, wrong);
         faults.update(&time, Some(NOW), WallClocks::of(right, [right, right], 3));
-        let text = told(&faults).unwrap_or_default();
+        let text = alarm_text(&faults).unwrap_or_default();
         assert!(text.starts_with("this machine's clock is 365"), "{text}");
         tokio::time::advance(Duration::from_secs(60)).await;
-        let text = told(&faults).unwrap_or_default();
+        let text = alarm_text(&faults).unwrap_or_default();
         assert!(
             text.starts_with("60 s ago this machine's clock was"),
             "{text}"
         );
-        tokio::time::advance(TOLD).await;
-        assert_eq!(told(&faults), None);
+        tokio::time::advance(REPORT_DURATION).await;
+        assert_eq!(alarm_text(&faults), None);
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_replica_that_is_alone_tells_of_its_clock_by_the_clusters_time() {
         let (faults, time) = (ClockFaults::default(), TimeRow::default());
         faults.update(&time, Some(NOW), WallClocks::of(NOW.ms() + 30_000, [], 1));
-        assert_eq!(told(&faults), None, "it was restarted");
+        assert_eq!(alarm_text(&faults), None, "it was restarted");
         faults.update(&time, Some(NOW), WallClocks::of(NOW.ms() + DAY_MS, [], 1));
-        let text = told(&faults).unwrap_or_default();
+        let text = alarm_text(&faults).unwrap_or_default();
         assert!(text.contains("ahead of the cluster's time"), "{text}");
     }
 }

@@ -7,30 +7,30 @@ use quorate_meta::agreed_time::APART_MS;
 use quorate_meta::pb::TimeRow;
 use quorate_replica::clock::WallClocks;
 
-/// Shorter jumps of the clocks are followed at once: a restarted cluster or a suspended machine causes them.
+/// Clock jumps up to this size are followed immediately: a restarted cluster or a suspended machine causes them.
 pub const SHORT_MS: u64 = 60_000;
-/// Longer ones are followed when they have lasted this long. So a clock that is wrong for seconds has no effect.
-const PATIENCE: Duration = Duration::from_secs(30);
+/// How long a jump above [`SHORT_MS`] must persist before it is followed, so that a brief clock error has no effect.
+const LONG_JUMP_DELAY: Duration = Duration::from_secs(30);
 
 /// How the clocks of a majority differ from agreed time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ClockGap {
-    /// They hardly differ, or too few clocks are known.
+    /// The difference is negligible, or too few clocks are known.
     None,
-    /// They are ahead by so many ms: more time may have passed.
+    /// The clocks are ahead by this many ms: more time may have passed than agreed time shows.
     Ahead(u64),
-    /// They are behind by so many ms: what is judged by its age looks too old.
+    /// The clocks are behind by this many ms: ages computed from agreed time may be too high.
     Behind(u64),
 }
 
 impl ClockGap {
     /// The difference at the timestamp `now`.
-    pub fn of(time: &TimeRow, now: Ts, shown: WallClocks) -> Self {
+    pub fn of(time: &TimeRow, now: Ts, readings: WallClocks) -> Self {
         let agreed_ms = time.agreed_ms(now.ms()).saturating_add(time.skipped_ms);
-        let ahead_ms = shown
+        let ahead_ms = readings
             .reached_ms
             .map_or(0, |ms| ms.saturating_sub(agreed_ms));
-        let behind_ms = shown
+        let behind_ms = readings
             .at_most_ms
             .map_or(0, |ms| agreed_ms.saturating_sub(ms));
         match (ahead_ms > APART_MS, behind_ms > APART_MS) {
@@ -40,7 +40,7 @@ impl ClockGap {
         }
     }
 
-    /// Whether `other` is the same gap, seen at another time.
+    /// Whether two measurements show the same gap, within the clock tolerance.
     pub fn is_like(self, other: Self) -> bool {
         match (self, other) {
             (Self::None, Self::None) => true,
@@ -55,16 +55,16 @@ impl ClockGap {
 /// What the leader does about a gap.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ClockCorrection {
-    /// Timestamps follow the clocks, which are ahead by so many ms. Ages do not count this time yet.
+    /// Advance timestamps to the clocks, which are ahead by this many ms. The jump does not count toward ages yet.
     Follow(u64),
-    /// Of the jump, so many ms have passed, and count for ages.
+    /// Accept that this many ms of the jump have really passed, and count them toward ages.
     Count(u64),
-    /// Agreed time goes back by so many ms, which have not passed.
+    /// Move agreed time back by this many ms, which never passed.
     TakeBack(u64),
 }
 
-/// The next correction for a `gap` that has lasted for `steady`. A jump counts when it has been in the state for its
-/// own length, or for `confirm` if that is shorter.
+/// The next correction for a `gap` that has been stable for `steady`. A jump counts toward ages once it has been
+/// recorded for as long as the jump itself, or for `confirm` if that is shorter.
 pub fn step(
     time: &TimeRow,
     now: Ts,
@@ -72,7 +72,7 @@ pub fn step(
     steady: Duration,
     confirm: Duration,
 ) -> Option<ClockCorrection> {
-    let is_steady = |ms: u64| ms <= SHORT_MS || steady >= PATIENCE;
+    let is_steady = |ms: u64| ms <= SHORT_MS || steady >= LONG_JUMP_DELAY;
     match gap {
         ClockGap::Ahead(ms) if time.ahead_ms.abs_diff(ms) > APART_MS => {
             is_steady(ms).then_some(ClockCorrection::Follow(ms))
@@ -83,18 +83,18 @@ pub fn step(
             (is_over && is_steady(ms)).then_some(ClockCorrection::Count(ms))
         }
         ClockGap::Behind(ms) => is_steady(ms).then_some(ClockCorrection::TakeBack(ms)),
-        // The clocks have come back.
+        // The clocks match agreed time again, so discard any pending jump.
         ClockGap::None => {
             (time.ahead_ms > 0 && is_steady(time.ahead_ms)).then_some(ClockCorrection::Count(0))
         }
     }
 }
 
-/// By how much the wall clocks are behind agreed time, in which case ages cannot be trusted. This goes by the clocks of a
-/// majority, or by this machine's while the others are not known.
-pub fn clocks_behind_ms(time: &TimeRow, now: Ts, mut shown: WallClocks) -> Option<u64> {
-    shown.at_most_ms = shown.at_most_ms.or(Some(shown.own_ms));
-    match ClockGap::of(time, now, shown) {
+/// How far the wall clocks are behind agreed time. If they are behind, ages cannot be trusted. Uses the clocks of a
+/// majority, or this machine's clock while the others are unknown.
+pub fn clocks_behind_ms(time: &TimeRow, now: Ts, mut readings: WallClocks) -> Option<u64> {
+    readings.at_most_ms = readings.at_most_ms.or(Some(readings.own_ms));
+    match ClockGap::of(time, now, readings) {
         ClockGap::Behind(ms) => Some(ms),
         _ => None,
     }
@@ -130,7 +130,7 @@ mod tests {
         assert_eq!(early, ClockGap::Behind(DAY_MS));
         assert_eq!(step(&time, NOW, early, Duration::ZERO, HOUR), None);
         assert_eq!(
-            step(&time, NOW, early, PATIENCE, HOUR),
+            step(&time, NOW, early, LONG_JUMP_DELAY, HOUR),
             Some(ClockCorrection::TakeBack(DAY_MS))
         );
     }
@@ -156,15 +156,15 @@ mod tests {
         let mut time = TimeRow::default();
         (time.ahead_ms, time.ahead_found_ms) = (7 * DAY_MS, DAY_MS - 3_599_999);
         let week = gap_of(&time, 8 * DAY_MS);
-        assert_eq!(step(&time, NOW, week, PATIENCE, HOUR), None);
+        assert_eq!(step(&time, NOW, week, LONG_JUMP_DELAY, HOUR), None);
         time.ahead_found_ms -= 1;
         let count = Some(ClockCorrection::Count(7 * DAY_MS));
-        assert_eq!(step(&time, NOW, week, PATIENCE, HOUR), count);
+        assert_eq!(step(&time, NOW, week, LONG_JUMP_DELAY, HOUR), count);
         assert_eq!(step(&time, NOW, week, Duration::ZERO, HOUR), None);
         let back = gap_of(&time, DAY_MS);
         assert_eq!(back, ClockGap::None);
         assert_eq!(
-            step(&time, NOW, back, PATIENCE, HOUR),
+            step(&time, NOW, back, LONG_JUMP_DELAY, HOUR),
             Some(ClockCorrection::Count(0))
         );
     }

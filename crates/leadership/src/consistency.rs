@@ -4,7 +4,7 @@ use quorate_rpc::Staleness;
 
 use crate::error::ApiError;
 
-/// How current the state must be that a read returns.
+/// How up to date the result of a read must be.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Consistency {
     /// The read waits until a quorum confirms that this replica is the leader.
@@ -23,8 +23,8 @@ impl Consistency {
         matches!(self, Self::Stale(_))
     }
 
-    /// The error to send to the client. A stale read never reports "not found": the object may be new, and the client
-    /// would discard what it knows about it.
+    /// The error to send to the client. A stale read never reports "not found": the object may be newer than the local
+    /// state, and the client would wrongly drop it from its cache.
     pub fn client_error(self, error: ApiError) -> ApiError {
         match self {
             Self::Stale(stale) if error.is_not_found() => {

@@ -22,19 +22,18 @@ use crate::proposer::Proposer;
 use crate::read_barriers::ReadBarriers;
 use crate::restore;
 
-/// One epoch of leadership.
+/// The leader's resources for one term of leadership.
 pub struct Epoch {
-    /// Its term; every command its loops propose is fenced by it.
+    /// The Raft term. It fences every command that the leader's loops propose.
     pub term: u64,
-    /// Timestamps.
+    /// Allocates timestamps.
     pub clock: TimestampAllocator,
-    /// Ids.
+    /// Allocates IDs.
     pub ids: IdAllocator,
-    /// No earlier leader has handed out a later timestamp.
+    /// The start of the epoch. No earlier leader has allocated a later timestamp.
     pub began: Ts,
-    /// Ends the loops.
+    /// Cancelled when the epoch ends, which stops the loops.
     pub cancel: CancellationToken,
-    /// Since when the clocks have shown what they show.
     pub(crate) clock_watch: ClockWatch,
     consensus: Consensus,
     proposer: Proposer,
@@ -42,7 +41,7 @@ pub struct Epoch {
 }
 
 impl Epoch {
-    /// Opens the epoch of a term whose `BeginEpoch` is applied here.
+    /// Opens the epoch of `term`. Its `BeginEpoch` command must already be applied locally.
     pub(crate) async fn open(node: &Node, term: u64) -> Result<Arc<Self>> {
         let (settings, proposer) = (node.settings(), node.proposer().clone());
         let (last, mut bound) = {
@@ -89,11 +88,11 @@ impl Epoch {
         }
     }
 
-    /// Checks that the leader lease runs, so that a leader that was cut off refuses at once. This does not prove
-    /// leadership: the clock of the lease stands still while the machine is suspended.
+    /// Checks that the leader lease is valid, so that a partitioned leader rejects requests immediately. This does not
+    /// prove leadership, because the lease clock stops while the machine is suspended.
     ///
     /// # Errors
-    /// The lease has run out.
+    /// The lease has expired.
     pub fn check_lease(&self) -> Result<()> {
         let leads = !self.cancel.is_cancelled()
             && self.consensus.leading_term() == Some(self.term)
@@ -105,22 +104,21 @@ impl Epoch {
         }
     }
 
-    /// Confirms with a quorum, asked after this call, that this replica leads in this term. Every answer from
-    /// memory needs this, because a successor may have outdated it. A command that was proposed and applied in
-    /// this term is a confirmation, too. Calls that wait at the same time share one confirmation, and a call can
-    /// do its work meanwhile.
+    /// Confirms with a new quorum round that this replica is still the leader of this term. Every response from memory
+    /// needs this, because a newer leader may have made the data stale. Committing a command in this term is an
+    /// equivalent confirmation. Concurrent requests share one round, and may do their work while they wait for it.
     ///
     /// # Errors
-    /// The lease has run out, no quorum answers, or leadership is gone.
+    /// The lease has expired, no quorum responds, or leadership was lost.
     pub async fn confirm(&self) -> Result<()> {
         self.ask_quorum(false).await
     }
 
-    /// Like [`confirm`](Self::confirm), for calls that nobody is waiting for. It may take a few milliseconds longer, so
-    /// that more of them share a confirmation.
+    /// Like [`confirm`](Self::confirm), for background requests such as heartbeats. It may take a few milliseconds
+    /// longer, so that more requests share one quorum round.
     ///
     /// # Errors
-    /// As [`confirm`](Self::confirm).
+    /// See [`confirm`](Self::confirm).
     pub async fn confirm_soon(&self) -> Result<()> {
         self.ask_quorum(true).await
     }
@@ -138,26 +136,26 @@ impl Epoch {
         self.check_lease()
     }
 
-    /// Allocates `count` ids in a row, unique for ever, and returns the first.
+    /// Allocates `count` consecutive IDs and returns the first. IDs are never reused.
     ///
     /// # Errors
-    /// No quorum, or leadership is gone.
+    /// There is no quorum, or leadership was lost.
     pub async fn alloc_ids(&self, count: u32) -> Result<i64> {
         self.ids.alloc(count, self.clock.stamp()).await
     }
 
-    /// Proposes a decision of one of this leader's loops. It is void in another leader's term.
+    /// Proposes a decision of one of this leader's loops. The command is rejected if it is applied in another term.
     ///
     /// # Errors
-    /// `Overloaded` or `Unknown` as the proposer says, and the refusal of apply.
+    /// [`Proposer::propose`] fails, or the state machine rejects the command.
     pub async fn propose_fenced(&self, command: Command) -> Result<pb::Reply> {
         self.propose_fenced_at(self.clock.stamp(), command).await
     }
 
-    /// Like [`propose_fenced`](Self::propose_fenced), for a decision about ages that were judged at `now`.
+    /// Like [`propose_fenced`](Self::propose_fenced), for a decision based on ages that were computed at `now`.
     ///
     /// # Errors
-    /// As [`propose_fenced`](Self::propose_fenced).
+    /// See [`propose_fenced`](Self::propose_fenced).
     pub async fn propose_fenced_at(&self, now: Ts, command: Command) -> Result<pb::Reply> {
         accept(
             self.proposer
@@ -166,19 +164,19 @@ impl Epoch {
         )
     }
 
-    /// Like [`propose_fenced`](Self::propose_fenced), also while disks are nearly full.
+    /// Like [`propose_fenced`](Self::propose_fenced), but also allowed while disks are nearly full.
     ///
     /// # Errors
-    /// As [`propose_fenced`](Self::propose_fenced).
+    /// See [`propose_fenced`](Self::propose_fenced).
     pub async fn propose_fenced_essential(&self, command: Command) -> Result<pb::Reply> {
         let stamped = fenced(self.term, self.clock.stamp(), command);
         accept(self.proposer.propose_essential(stamped).await?)
     }
 
-    /// Proposes what a client or data node reports or asks for. It is valid in any term.
+    /// Proposes a command on behalf of a client or data node. The command is valid in any term.
     ///
     /// # Errors
-    /// `Overloaded` or `Unknown` as the proposer says, and the refusal of apply.
+    /// [`Proposer::propose`] fails, or the state machine rejects the command.
     pub async fn propose_unfenced(&self, command: Command) -> Result<pb::Reply> {
         accept(self.propose_unfenced_outcome(command).await?)
     }
@@ -186,34 +184,34 @@ impl Epoch {
     /// Like [`propose_unfenced`](Self::propose_unfenced), but returns the whole outcome.
     ///
     /// # Errors
-    /// `Overloaded` or `Unknown`, as the proposer says.
+    /// See [`Proposer::propose`].
     pub async fn propose_unfenced_outcome(&self, command: Command) -> Result<CommandOutcome> {
         let stamped = unfenced(self.clock.stamp(), command);
         self.proposer.propose(stamped).await
     }
 
-    /// Checks on the state here whether such a command would be accepted. Nothing is proposed.
+    /// Checks whether the local state would accept an unfenced command, without proposing it.
     ///
     /// # Errors
-    /// The refusal of apply.
+    /// The state machine would reject the command.
     pub fn dry_run_unfenced(&self, command: Command) -> Result<()> {
         let stamped = unfenced(self.clock.stamp(), command);
         accept(self.proposer.dry_run(&stamped)?).map(drop)
     }
 
-    /// Like [`propose_unfenced`](Self::propose_unfenced), also while disks are nearly full.
+    /// Like [`propose_unfenced`](Self::propose_unfenced), but also allowed while disks are nearly full.
     ///
     /// # Errors
-    /// As [`propose_unfenced`](Self::propose_unfenced).
+    /// See [`propose_unfenced`](Self::propose_unfenced).
     pub async fn propose_unfenced_essential(&self, command: Command) -> Result<pb::Reply> {
         let stamped = unfenced(self.clock.stamp(), command);
         accept(self.proposer.propose_essential(stamped).await?)
     }
 
-    /// Adds something that the cluster has done to the audit trail and the events.
+    /// Records a completed action of the cluster in the audit trail and the event list.
     ///
     /// # Errors
-    /// `Overloaded` or `Unknown`, as the proposer says.
+    /// See [`Proposer::propose_essential`].
     pub async fn record_action(&self, who: &str, what: String) -> Result<()> {
         let who = who.to_owned();
         let record = Command::RecordAction(pb::RecordAction { who, what });
@@ -228,11 +226,11 @@ impl Epoch {
     }
 }
 
-/// A cluster that was restored from a snapshot begins at the clocks' time at once, because the snapshot's cluster has
-/// given out timestamps since. Its rows get older only when that is confirmed.
-fn after_restore(state: &State, shown: WallClocks) -> Option<pb::Stamped> {
+/// The command that moves a restored cluster straight to wall-clock time, because the original cluster kept allocating
+/// timestamps after the snapshot. The jump counts toward ages only once it is confirmed.
+fn after_restore(state: &State, readings: WallClocks) -> Option<pb::Stamped> {
     let from = state.clock_bound().max(state.now());
-    let to = Ts::from_ms(shown.reached_ms.unwrap_or(shown.own_ms));
+    let to = Ts::from_ms(readings.reached_ms.unwrap_or(readings.own_ms));
     let ahead_ms = to.ms_since(from);
     if state.restore_ticket().is_none() || ahead_ms <= APART_MS {
         return None;

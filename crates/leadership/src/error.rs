@@ -5,28 +5,28 @@ use quorate_replica::ConsensusError;
 use quorate_rpc::proto::milvus::common;
 use quorate_rpc::status::{self, Code};
 
-/// Why a call was not answered as asked.
+/// Why a request failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ApiError {
-    /// Another replica leads, or none.
+    /// Another replica is the leader, or there is no leader.
     #[error("{}", ConsensusError::NotLeader { hint: hint.clone() })]
     NotLeader {
-        /// Client address of the leader, where known.
+        /// The leader's client address, if known.
         hint: Option<String>,
     },
-    /// The leader is still starting, its lease ran out, or the RootCoord of its Milvus does not answer.
+    /// The leader is still starting, its lease has expired, or Milvus's RootCoord does not respond.
     #[error("{}", ConsensusError::NotReady(.0.clone()))]
     NotReady(String),
-    /// Too many requests wait already.
+    /// Too many requests are already waiting.
     #[error("overloaded: {0}; try again later")]
     Overloaded(String),
-    /// Disks are nearly full; the text says whose and what to do.
+    /// Disks are nearly full. The message names the replicas and the remedy.
     #[error("{0}")]
     ReadOnly(String),
-    /// The command may or may not have been carried out.
+    /// The command may or may not have been applied.
     #[error("{}", ConsensusError::Unknown(.0.clone()))]
     Unknown(String),
-    /// The command breaks a rule of the domain.
+    /// The request is not allowed in the current state, or breaks a rule of the state machine.
     #[error("{1}")]
     Rejected(RejectReason, String),
     /// The request is invalid.
@@ -68,8 +68,8 @@ impl ApiError {
         }
     }
 
-    /// Whether the caller must look for the leader again. Such errors are always sent as gRPC errors,
-    /// so that clients and forwarders try another replica.
+    /// Whether the client must look for the leader again. These errors are always sent as gRPC errors, so that clients
+    /// and forwarding replicas try another replica.
     pub fn is_transport(&self) -> bool {
         matches!(
             self,
@@ -93,15 +93,15 @@ impl ApiError {
         }
     }
 
-    /// As a gRPC status, for our own services.
+    /// Converts the error to a gRPC status, for Quorate's own services.
     pub fn to_grpc(&self) -> tonic::Status {
         let text = self.to_string();
         match self {
             Self::NotLeader { hint } => {
-                let refusal = status::not_applied(tonic::Status::unavailable(text));
+                let rejection = status::not_applied(tonic::Status::unavailable(text));
                 match hint {
-                    Some(leader) => status::with_leader(refusal, leader),
-                    None => refusal,
+                    Some(leader) => status::with_leader(rejection, leader),
+                    None => rejection,
                 }
             }
             Self::NotReady(_) => status::not_applied(tonic::Status::unavailable(text)),
@@ -115,7 +115,7 @@ impl ApiError {
         }
     }
 
-    /// As a Milvus status body. Domain refusals are gRPC OK with such a body, as in Milvus.
+    /// Converts the error to a Milvus status. As in Milvus, it is sent in the body of a response with gRPC code OK.
     pub fn to_body(&self) -> common::Status {
         status::fail(self.code(), self.to_string())
     }
@@ -133,5 +133,5 @@ impl From<ConsensusError> for ApiError {
     }
 }
 
-/// Results of the coordinator.
+/// The result of a request.
 pub type Result<T> = std::result::Result<T, ApiError>;

@@ -9,7 +9,7 @@ use quorate_planted::planted;
 use crate::error::{ApiError, Result};
 use crate::proposer::Proposer;
 
-/// Allocates the leader's ids for one epoch.
+/// Allocates the leader's IDs for one epoch.
 pub struct IdAllocator {
     term: u64,
     window: u64,
@@ -19,7 +19,7 @@ pub struct IdAllocator {
 }
 
 impl IdAllocator {
-    /// No ids yet; the first call reserves some.
+    /// Starts with an empty window. The first allocation reserves one.
     pub(crate) fn new(term: u64, window: u64, proposer: Proposer) -> Self {
         Self {
             term,
@@ -30,10 +30,10 @@ impl IdAllocator {
         }
     }
 
-    /// Allocates `count` ids in a row, unique whoever leads, and returns the first.
+    /// Allocates `count` consecutive IDs and returns the first. They are unique across leaders.
     ///
     /// # Errors
-    /// No window could be reserved: no quorum, or leadership is gone.
+    /// No window could be reserved: there is no quorum, or leadership was lost.
     pub async fn alloc(&self, count: u32, now: Ts) -> Result<i64> {
         loop {
             if let Some(first) = self.take(count) {
@@ -43,7 +43,7 @@ impl IdAllocator {
         }
     }
 
-    /// Gives up the ids that are left in the window.
+    /// Discards the IDs that are left in the window.
     pub fn skip(&self) {
         let mut range = self.range.lock();
         range.0 = range.1;
@@ -61,7 +61,7 @@ impl IdAllocator {
 
     async fn extend(&self, count: u32, now: Ts) -> Result<()> {
         let before = self.range.lock().1;
-        let _single = self.extending.lock().await;
+        let _guard = self.extending.lock().await;
         if self.range.lock().1 != before {
             return Ok(());
         }

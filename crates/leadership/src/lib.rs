@@ -1,8 +1,8 @@
 //! Leadership: what every subsystem needs to read and write the replicated state.
 //!
 //! Each replica has one [`Node`]: its Raft node, the proposer and read barriers. While the replica is the leader, the
-//! node has an [`Epoch`]: the term, timestamps, IDs and fenced proposals. The DataCoord and the etcd server are
-//! [`Subsystem`]s: each creates its own state and loops when an epoch begins, and drops them when it ends. The next
+//! node has an [`Epoch`]: the term, timestamps, IDs and fenced proposals. The DataCoord, the etcd server and the backup
+//! are [`Subsystem`]s: each creates its own state and loops when an epoch begins, and drops them when it ends. The next
 //! leader needs none of that state.
 
 mod clock;

@@ -18,15 +18,15 @@ use crate::loops::Loops;
 use crate::metrics;
 use crate::node::Node;
 
-/// Loops get this long to end; then they are aborted.
+/// How long loops may take to exit before they are aborted.
 const STOP_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// A part of a replica that has state and loops of its own while the replica leads.
+/// A component that has its own state and loops while the replica is the leader.
 pub trait Subsystem: Send + Sync {
-    /// Opens that state and adds the loops. They start when every subsystem has begun the epoch.
+    /// Creates the subsystem's state for the epoch and adds its loops, which start once all subsystems are ready.
     fn begin_epoch(self: Arc<Self>, epoch: &Arc<Epoch>, loops: &mut Loops);
 
-    /// Drops that state. The loops are cancelled afterwards.
+    /// Drops the subsystem's state for the epoch. The loops are cancelled afterwards.
     fn end_epoch(&self) {}
 }
 
@@ -35,7 +35,7 @@ struct Leading {
     tasks: JoinSet<()>,
 }
 
-/// Follows this replica's leadership until the node stops.
+/// Begins and ends epochs as this replica gains and loses leadership, until the node stops.
 pub(crate) async fn run(node: Arc<Node>, subsystems: Vec<Arc<dyn Subsystem>>) {
     let mut changes = node.consensus().changes();
     let check = node.settings().lease_check_interval;
@@ -62,7 +62,7 @@ pub(crate) async fn run(node: Arc<Node>, subsystems: Vec<Arc<dyn Subsystem>>) {
             () = node.stopping().cancelled() => break,
             // Leadership may also end without a change of Raft's metrics, so the lease is checked often.
             () = tokio::time::sleep(check) => {}
-            goes_on = changes.next() => if !goes_on { break },
+            is_running = changes.next() => if !is_running { break },
         }
     }
     if let Some(ended) = leading.take() {
@@ -74,7 +74,7 @@ async fn start(node: &Arc<Node>, subsystems: &[Arc<dyn Subsystem>], term: u64) -
     let started = tokio::time::Instant::now();
     let (consensus, timeout) = (node.consensus(), node.settings().propose_timeout);
     consensus.wait_writable(term, timeout).await?;
-    // Once applied here, so are all entries of earlier leaders. It has no time: this machine's clock may be wrong.
+    // Once this entry is applied, so are all earlier entries. It has no timestamp, as the local clock may be wrong.
     let mut begin = vec![Command::BeginEpoch(pb::BeginEpoch {
         term,
         node_id: consensus.node_id().0,
@@ -83,7 +83,7 @@ async fn start(node: &Arc<Node>, subsystems: &[Arc<dyn Subsystem>], term: u64) -
     })];
     let level = node.first_level();
     if level > 0 && node.state().epoch() == 0 {
-        // First, so that the event of the first leader is kept, too.
+        // Raise the level first, so that the first leader's election is recorded as an event.
         begin.insert(
             0,
             Command::RaiseFeatureLevel(pb::RaiseFeatureLevel { level }),
@@ -101,7 +101,7 @@ async fn start(node: &Arc<Node>, subsystems: &[Arc<dyn Subsystem>], term: u64) -
     for subsystem in subsystems {
         subsystem.clone().begin_epoch(&epoch, &mut loops);
     }
-    // Last, so that a request which finds this replica leading finds every subsystem ready.
+    // Publish last, so that a request that sees the epoch also finds every subsystem ready.
     node.publish(Some(epoch.clone()));
     let tasks = loops.spawn();
     metrics::LEADER_READY_SECONDS.record(started.elapsed().as_secs_f64());

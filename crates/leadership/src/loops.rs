@@ -34,8 +34,8 @@ impl Loops {
         loops
     }
 
-    /// Adds a loop, which gets its subsystem and that subsystem's state in this epoch. Loops remember nothing but hints,
-    /// so one that panics is started again.
+    /// Adds a loop that is called with its subsystem (`owner`) and the subsystem's `state` for this epoch. A loop that
+    /// panics is restarted, so it must keep no essential state of its own.
     pub fn add<O, S, F>(
         &mut self,
         name: &'static str,

@@ -9,7 +9,6 @@ use quorate_runtime::metrics::{
 declare! {
     pub static METRICS;
 
-    /// Time from proposing an entry to its answer.
     static PROPOSE_MS: Histogram = Histogram::new(&MILLISECONDS, Metric {
         name: "milvus_datacoord_raft_propose_latency_ms",
         text: "Latency in milliseconds from proposing a log entry to applying it",
@@ -19,7 +18,6 @@ declare! {
         labels: [],
     });
 
-    /// Commands in each entry.
     static ENTRY_COMMANDS: Histogram = Histogram::new(&COUNTS, Metric {
         name: "quorate_entry_commands",
         text: "Commands per log entry",
@@ -29,7 +27,6 @@ declare! {
         labels: [],
     });
 
-    /// Commands that were refused before they were proposed.
     pub(crate) static WRITES_REFUSED: Counter<1> = Counter::new(Metric {
         name: "quorate_writes_refused_total",
         text: "Writes rejected because of overload or low disk space",
@@ -40,7 +37,6 @@ declare! {
         labels: [Label::known(&["reason"], || vec!["overload", "read-only"])],
     });
 
-    /// Time from an election that is won to the first request that can be served.
     pub(crate) static LEADER_READY_SECONDS: Histogram = Histogram::new(&SECONDS, Metric {
         name: "milvus_datacoord_leader_ready_seconds",
         text: "Seconds from winning an election to serving",
@@ -52,7 +48,7 @@ declare! {
     });
 }
 
-/// Records that an entry with this many commands was proposed and answered.
+/// Records the size and latency of a completed proposal.
 pub(crate) fn proposed(commands: usize, took: Duration) {
     PROPOSE_MS.record(took.as_secs_f64() * 1e3);
     ENTRY_COMMANDS.record(commands as f64);

@@ -78,16 +78,16 @@ impl Node {
 
     /// Begins an epoch in these subsystems whenever this replica becomes the leader, until [`stop`](Self::stop).
     pub fn start(self: &Arc<Self>, subsystems: Vec<Arc<dyn Subsystem>>) {
-        // Essential, because what this task knows of its epoch cannot be learned again within the same term.
+        // Essential, because a restarted task could not rebuild its epoch within the same term.
         let leading = lifecycle::run(self.clone(), subsystems);
         self.tasks.spawn(run_essential("leadership", leading));
         self.tasks.close();
     }
 
-    /// Stops loops and proposing; leadership itself ends with the Raft node.
+    /// Stops the loops and the proposer. The replica remains the Raft leader until the Raft node stops.
     pub async fn stop(&self) {
         self.cancel.cancel();
-        // Leadership bounds the time of its own stop. This timeout only guards against a bug there.
+        // The lifecycle task has its own stop timeout. This one only guards against a bug in that task.
         if tokio::time::timeout(Duration::from_secs(10), self.tasks.wait())
             .await
             .is_err()
@@ -106,13 +106,13 @@ impl Node {
         self.settings.load_full()
     }
 
-    /// Replaces the settings. The proposer keeps its limits, and an epoch its windows.
+    /// Replaces the settings. The proposer's limits and the current epoch's window sizes do not change.
     pub fn apply_settings(&self, settings: LeadershipSettings) {
         self.settings.store(Arc::new(settings));
     }
 
-    /// Sets the feature level with which a new cluster begins, if this replica is its first leader. All first members
-    /// must support it: the cluster can then use all that they have in common at once.
+    /// Sets the feature level that a new cluster starts with if this replica is its first leader. All initial members
+    /// must support the level.
     pub fn set_first_feature_level(&self, level: u32) {
         self.first_level.store(level, Ordering::Relaxed);
     }
@@ -126,13 +126,13 @@ impl Node {
         &self.consensus
     }
 
-    /// Index of the last log entry that is applied here.
+    /// The index of the last log entry that this replica has applied.
     pub fn applied_index(&self) -> u64 {
         let applied = self.consensus.store().applied();
         applied.log_id.map_or(0, |id| id.index)
     }
 
-    /// Proposes commands that need no epoch.
+    /// The proposer, for commands that need no epoch.
     pub fn proposer(&self) -> &Proposer {
         &self.proposer
     }
@@ -145,8 +145,7 @@ impl Node {
         &self.wall
     }
 
-    /// The time by the wall clocks of a majority, in milliseconds since the Unix epoch; by this machine's while the
-    /// others are not known.
+    /// The wall-clock time of a majority in Unix milliseconds, or this machine's time while the others are unknown.
     pub fn clocks_ms(&self) -> u64 {
         self.wall.wall_clocks().best_ms()
     }
@@ -159,17 +158,17 @@ impl Node {
     /// The epoch in which this replica serves as the leader.
     ///
     /// # Errors
-    /// It is not the leader, or does not serve yet.
+    /// This replica is not the leader, or is not serving yet.
     pub fn epoch(&self) -> Result<Arc<Epoch>> {
         self.epoch.load_full().ok_or_else(|| self.not_leading())
     }
 
-    /// The term in which this replica serves as the leader; none when it does not.
+    /// The current term, if this replica is serving as the leader.
     pub fn serving_term(&self) -> Option<u64> {
         self.epoch.load().as_ref().map(|epoch| epoch.term)
     }
 
-    /// Whether this replica leads and its loops run.
+    /// Whether this replica is serving as the leader.
     pub fn is_leading(&self) -> bool {
         self.epoch.load().is_some()
     }
@@ -186,7 +185,7 @@ impl Node {
         }
     }
 
-    /// Compares the replicas' clocks; to be called about once a second.
+    /// Checks the replicas' clocks for faults. Call it about once a second.
     pub fn check_clocks(&self) {
         let now = self.epoch.load().as_ref().map(|epoch| epoch.clock.stamp());
         let state = self.state();
@@ -194,13 +193,13 @@ impl Node {
             .update(state.time(), now, self.wall.wall_clocks());
     }
 
-    /// What is wrong with the replicas' clocks, and what to do.
+    /// The alarm message for a current or recent clock fault, if any.
     pub fn clock_fault(&self) -> Option<String> {
         self.clock_faults
             .text(&self.state(), self.settings().clock_confirm)
     }
 
-    /// The state as applied here, without a barrier.
+    /// Locks the local state without a read barrier, so it may be stale.
     pub fn state(&self) -> RwLockReadGuard<'_, State> {
         self.consensus.store().machine().read()
     }
@@ -226,7 +225,7 @@ impl Node {
         Ok(self.state())
     }
 
-    /// Lets the caller read a snapshot until the permit is dropped.
+    /// Reserves one of the slots for concurrent snapshot downloads, until the permit is dropped.
     ///
     /// # Errors
     /// Too many snapshots are being read already.
@@ -243,12 +242,12 @@ impl Node {
 impl Leadership for Node {
     fn leader(&self) -> LeaderLocation {
         match self.consensus.leader() {
-            // Elected, but it does not serve yet, or has lost touch with its quorum.
+            // This replica was elected, but is not serving yet or has lost contact with its quorum.
             Some((id, _)) if id == self.consensus.node_id() && !self.is_leading() => {
                 LeaderLocation::Unknown
             }
             Some((id, _)) if id == self.consensus.node_id() => LeaderLocation::Here,
-            // Raft names the last leader until there is another one.
+            // Raft keeps reporting the old leader until a new one is elected, so check that it is still in contact.
             Some((id, member)) if self.consensus.follows_leader() => {
                 LeaderLocation::There(Leader {
                     id: id.0,
@@ -267,7 +266,7 @@ impl Leadership for Node {
             let mut following = self.consensus.following();
             while self.leader() == LeaderLocation::Unknown {
                 tokio::select! {
-                    goes_on = raft.next() => if !goes_on { return },
+                    is_running = raft.next() => if !is_running { return },
                     _ = published.changed() => {}
                     _ = following.changed() => {}
                 }

@@ -14,9 +14,9 @@ use quorate_replica::clock::{Clocks, WallClocks};
 use quorate_runtime::millis;
 use tokio::time::Instant;
 
-/// Smaller steps of a clock are no jumps: it was corrected, or runs too fast.
+/// A smaller clock step is treated as drift or a routine correction, not as a jump.
 const JUMP_MIN_MS: u64 = 1000;
-/// Most jumps that are remembered. Beyond that, the two oldest become one.
+/// The maximum number of recorded jumps. Beyond it, the two oldest are merged.
 const JUMPS_MAX: usize = 64;
 
 /// Time that passed on the wall clock only.
@@ -35,24 +35,23 @@ pub(super) struct Physical {
 struct Pace {
     base_ms: u64,
     base: Instant,
-    /// Sorted by time. The epoch begins with a jump, maybe of 0 ms: the cluster may have been without a leader for
-    /// this time, or this machine's clock may be ahead.
+    /// Sorted by time. Every epoch begins with a jump, possibly of 0 ms, which covers the period without a leader.
     jumps: Vec<Jump>,
 }
 
 impl Physical {
-    /// Begins at the bound the last leader left, or slightly later by the clocks.
+    /// Starts at the previous leader's `bound`, or at wall-clock time if that is slightly later.
     pub(super) fn new(clocks: Arc<dyn Clocks>, bound: Ts) -> Self {
-        let (shown, base) = (clocks.wall_clocks(), clocks.instant());
-        // A cluster that never had a leader has no time to go on from.
+        let (readings, base) = (clocks.wall_clocks(), clocks.instant());
+        // A new cluster has no earlier time to continue from.
         let from_ms = if bound.is_zero() {
-            shown.reached_ms.unwrap_or(shown.own_ms)
+            readings.reached_ms.unwrap_or(readings.own_ms)
         } else {
             bound.ms() + 1
         };
         let first = Jump {
             at: base,
-            ms: ahead_ms(shown, from_ms),
+            ms: ahead_ms(readings, from_ms),
         };
         Self {
             clocks,
@@ -64,14 +63,13 @@ impl Physical {
         }
     }
 
-    /// The current time.
     pub(super) fn now(&self) -> Ts {
         let mut pace = self.pace.lock();
-        let (shown, now) = (self.clocks.wall_clocks(), self.clocks.instant());
-        let even_ms = pace.base_ms.saturating_add(millis(now - pace.base));
-        let behind_ms = ahead_ms(shown, even_ms);
+        let (readings, now) = (self.clocks.wall_clocks(), self.clocks.instant());
+        let steady_ms = pace.base_ms.saturating_add(millis(now - pace.base));
+        let behind_ms = ahead_ms(readings, steady_ms);
         if behind_ms > 0 {
-            (pace.base_ms, pace.base) = (even_ms + behind_ms, now);
+            (pace.base_ms, pace.base) = (steady_ms + behind_ms, now);
         }
         if behind_ms >= JUMP_MIN_MS {
             pace.jumped(Jump {
@@ -79,14 +77,14 @@ impl Physical {
                 ms: behind_ms,
             });
         }
-        Ts::from_ms(even_ms + behind_ms)
+        Ts::from_ms(steady_ms + behind_ms)
     }
 
     pub(super) fn wall_clocks(&self) -> WallClocks {
         self.clocks.wall_clocks()
     }
 
-    /// Continues from a later time. The state says that no time has passed in between.
+    /// Advances to `to`. The replicated state accounts for this jump, so it is recorded here with a length of 0.
     pub(super) fn jump_to(&self, to: Ts) {
         let now = self.now();
         let mut pace = self.pace.lock();
@@ -103,8 +101,8 @@ impl Physical {
         self.pace.lock().jumped(Jump { at, ms });
     }
 
-    /// Milliseconds by which time jumped within the last `wait`. What is older than `wait` and this together
-    /// has surely existed for `wait`.
+    /// How far time has jumped within the last `wait`, in ms. An age above `wait` plus this value is at least `wait` in
+    /// real time.
     pub(super) fn jumped_ms(&self, wait: Duration) -> u64 {
         let now = self.clocks.instant();
         let pace = self.pace.lock();
@@ -112,7 +110,7 @@ impl Physical {
         recent.map(|jump| jump.ms).fold(0, u64::saturating_add)
     }
 
-    /// For how long time has run evenly.
+    /// The time since the last jump.
     pub(super) fn even_for(&self) -> Duration {
         let now = self.clocks.instant();
         let pace = self.pace.lock();
@@ -134,9 +132,11 @@ impl Pace {
     }
 }
 
-/// Milliseconds by which the clocks of a majority are ahead; 0 if that is too much to follow.
-fn ahead_ms(shown: WallClocks, even_ms: u64) -> u64 {
-    let ahead_ms = shown.reached_ms.map_or(0, |ms| ms.saturating_sub(even_ms));
+/// How far the clocks of a majority are ahead of `steady_ms`, or 0 if the difference is too large to follow directly.
+fn ahead_ms(readings: WallClocks, steady_ms: u64) -> u64 {
+    let ahead_ms = readings
+        .reached_ms
+        .map_or(0, |ms| ms.saturating_sub(steady_ms));
     if ahead_ms > APART_MS { 0 } else { ahead_ms }
 }
 
@@ -151,17 +151,16 @@ mod tests {
     const MINUTE: Duration = Duration::from_secs(60);
     const DAY_MS: u64 = 86_400_000;
 
-    /// A wall clock that is set by hand.
-    struct ByHand(AtomicU64);
+    struct ManualClock(AtomicU64);
 
-    impl Clocks for ByHand {
+    impl Clocks for ManualClock {
         fn now_ms(&self) -> u64 {
             self.0.load(Ordering::Relaxed)
         }
     }
 
-    fn epoch(wall_ms: u64, bound_ms: u64) -> (Arc<ByHand>, Physical) {
-        let clocks = Arc::new(ByHand(AtomicU64::new(wall_ms)));
+    fn epoch(wall_ms: u64, bound_ms: u64) -> (Arc<ManualClock>, Physical) {
+        let clocks = Arc::new(ManualClock(AtomicU64::new(wall_ms)));
         let physical = Physical::new(clocks.clone(), Ts::from_ms(bound_ms));
         (clocks, physical)
     }

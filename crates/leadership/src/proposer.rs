@@ -32,37 +32,35 @@ use tokio_util::sync::CancellationToken;
 use crate::error::{ApiError, Result};
 use crate::metrics;
 
-/// Most entries in flight.
 const IN_FLIGHT_MAX: usize = 2;
-/// On a slow network: the time between two pipelined entries, and their most bytes in flight.
+/// The minimum interval between pipelined entries on a slow network.
 const PACE: Duration = Duration::from_millis(1);
 const PIPELINE_BYTES_MAX: usize = 16 << 20;
 
-type Answer = oneshot::Sender<Result<CommandOutcome>>;
+type OutcomeSender = oneshot::Sender<Result<CommandOutcome>>;
 
 struct Waiting {
     stamped: pb::Stamped,
     bytes: usize,
     kind: Kind,
-    answer: Answer,
+    responder: OutcomeSender,
 }
 
 /// What a command changes. `ManyKeys` and `Metadata` never share an entry: changing many keys can take seconds, and the
 /// state can be read meanwhile only if the entry changes no metadata.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Kind {
-    /// A few keys behind etcd's API.
+    /// A few keys in the etcd keyspace.
     #[default]
     Keys,
-    /// Any number of them.
+    /// An unbounded number of keys in the etcd keyspace.
     ManyKeys,
-    /// The metadata.
+    /// Anything outside the etcd keyspace.
     Metadata,
 }
 
 impl Kind {
-    /// # Errors
-    /// Apply could not read the command.
+    /// Fails if the state machine could not decode the command.
     fn of(stamped: &pb::Stamped) -> Result<Self> {
         let change = etcd_change(stamped);
         let change = change.map_err(|error| ApiError::Invalid(error.to_string()))?;
@@ -74,8 +72,7 @@ impl Kind {
     }
 }
 
-/// How many log entries this replica has proposed since its start, and how long they took altogether until they were
-/// applied or given up.
+/// The number and total latency of the log entries that this replica has proposed since it started, including failures.
 #[derive(Debug, Default)]
 pub struct ProposeTimes {
     entries: AtomicU64,
@@ -89,7 +86,7 @@ impl ProposeTimes {
         self.micros.fetch_add(micros, Ordering::Relaxed);
     }
 
-    /// The entries, and their time.
+    /// The number of entries and their total latency.
     pub fn sums(&self) -> (u64, Duration) {
         let micros = self.micros.load(Ordering::Relaxed);
         let entries = self.entries.load(Ordering::Relaxed);
@@ -97,7 +94,7 @@ impl ProposeTimes {
     }
 }
 
-/// Takes commands and proposes them. Cheap to clone.
+/// A handle for proposing commands. Cheap to clone.
 #[derive(Clone)]
 pub struct Proposer {
     queue: mpsc::Sender<Waiting>,
@@ -107,7 +104,7 @@ pub struct Proposer {
 }
 
 impl Proposer {
-    /// Starts the proposing task; it ends with `cancel`.
+    /// Starts the proposing task, which runs until `cancel` is cancelled.
     pub(crate) fn start(
         consensus: Consensus,
         clocks: Arc<dyn Clocks>,
@@ -116,7 +113,7 @@ impl Proposer {
         cancel: CancellationToken,
     ) -> Self {
         let (queue, waiting) = mpsc::channel(queue_max.max(1));
-        // If a panic cuts an entry off, its callers are told that it may yet be applied.
+        // The queue survives a panic of the task. Callers whose entry was in flight get `ApiError::Unknown`.
         let waiting = Arc::new(Mutex::new(waiting));
         let times = Arc::new(ProposeTimes::default());
         let proposing = Proposing {
@@ -137,45 +134,44 @@ impl Proposer {
         }
     }
 
-    /// See [`Consensus::quorum_distance`].
     pub(crate) fn quorum_distance(&self) -> Option<Duration> {
         self.consensus.quorum_distance()
     }
 
-    /// How long log entries take.
+    /// The latency totals of proposed entries.
     pub fn times(&self) -> &ProposeTimes {
         &self.times
     }
 
-    /// Proposes a command and waits for its outcome. A command that the current state would refuse, or has seen before,
-    /// is answered without a log entry. A read barrier comes first, because the state here may be stale.
+    /// Proposes a command and waits for its outcome. A command that the state would reject, or has already applied,
+    /// returns without a log entry, after a read barrier has ruled out that the local state is stale.
     ///
     /// # Errors
-    /// `ReadOnly` and `Overloaded`: surely not proposed. `Unknown`: it may yet be applied.
+    /// After `ReadOnly` or `Overloaded`, the command was not proposed. After `Unknown`, it may still be applied.
     pub async fn propose(&self, stamped: pb::Stamped) -> Result<CommandOutcome> {
-        self.offer(stamped, false).await
+        self.submit(stamped, false).await
     }
 
     /// Like [`propose`](Self::propose), for commands that free space, or that a new leader needs even to serve reads.
-    /// They are proposed while other writes are refused because disks are nearly full.
+    /// These commands are accepted even while disks are nearly full.
     ///
     /// # Errors
-    /// As [`propose`](Self::propose), except `ReadOnly`.
+    /// See [`propose`](Self::propose). `ReadOnly` is not returned for low disk space.
     pub async fn propose_essential(&self, stamped: pb::Stamped) -> Result<CommandOutcome> {
-        self.offer(stamped, true).await
+        self.submit(stamped, true).await
     }
 
-    async fn offer(&self, stamped: pb::Stamped, needed: bool) -> Result<CommandOutcome> {
+    async fn submit(&self, stamped: pb::Stamped, is_essential: bool) -> Result<CommandOutcome> {
         let kind = Kind::of(&stamped)?;
         if !matches!(self.decide(&stamped)?, CommandOutcome::Done(_)) {
-            // Boxed: this is rare, and its future is ten times as large as all the rest.
+            // Boxed, because this branch is rare and would make the enclosing future ten times larger.
             Box::pin(self.consensus.barrier(self.timeout)).await?;
             let outcome = self.decide(&stamped)?;
             if !matches!(outcome, CommandOutcome::Done(_)) {
                 return Ok(outcome);
             }
         }
-        if !needed {
+        if !is_essential {
             let writes = self.consensus.check_writes();
             writes.inspect_err(|_| metrics::WRITES_REFUSED.with(["read-only"]).increment(1))?;
         }
@@ -185,12 +181,12 @@ impl Proposer {
                 "the request needs a log entry of {bytes} bytes, but the maximum is {COMMAND_BYTES_MAX}: split it"
             )));
         }
-        let (answer, outcome) = oneshot::channel();
+        let (responder, outcome) = oneshot::channel();
         let waiting = Waiting {
             stamped,
             bytes,
             kind,
-            answer,
+            responder,
         };
         self.queue.try_send(waiting).map_err(|error| match error {
             mpsc::error::TrySendError::Full(_) => {
@@ -209,17 +205,17 @@ impl Proposer {
         }
     }
 
-    /// Decides a command as apply will, on the current state here, and proposes nothing. A panic fails only
-    /// this request, instead of stopping every replica at the same index.
+    /// Evaluates a command against the local state without proposing it. If the evaluation panics, only this request
+    /// fails, instead of every replica crashing at the same log index.
     ///
     /// # Errors
-    /// The decision panicked, or apply could not read the command.
+    /// The evaluation panicked, or the command cannot be decoded.
     pub fn dry_run(&self, stamped: &pb::Stamped) -> Result<CommandOutcome> {
         Kind::of(stamped)?;
         self.decide(stamped)
     }
 
-    /// Like [`dry_run`](Self::dry_run), for a command that apply can read.
+    /// Like [`dry_run`](Self::dry_run), for a command that is already known to decode.
     fn decide(&self, stamped: &pb::Stamped) -> Result<CommandOutcome> {
         let machine = self.consensus.store().machine();
         let pos = LogPos {
@@ -259,11 +255,11 @@ async fn run(
                 .consensus
                 .quorum_distance()
                 .is_some_and(|round_trip| {
-                    // Beyond this, the disks are the bottleneck, and larger entries are better.
+                    // Beyond this many entries, the disks are the bottleneck and larger entries are better.
                     (in_flight.len() as u128) < 2 * round_trip.as_nanos() / PACE.as_nanos()
                 });
-        if next.may_go(in_flight.len()) || (may_pipeline && proposed_at.elapsed() >= PACE) {
-            // Calls that have already arrived hand in their commands first, so that these join the same entry.
+        if next.may_propose(in_flight.len()) || (may_pipeline && proposed_at.elapsed() >= PACE) {
+            // Let requests that have already arrived enqueue their commands, so that they join this entry.
             tokio::task::yield_now().await;
             next.fill(&mut waiting);
             let bytes = next.bytes;
@@ -289,7 +285,7 @@ async fn run(
 struct Batch {
     commands: Vec<Waiting>,
     bytes: usize,
-    /// The kind of the commands in it that are not `Keys`, if there are any. `Keys` fit into every entry.
+    /// `Keys` until a command of another kind is added. `Keys` commands can share an entry with any kind.
     kind: Kind,
     /// The command that did not fit. It begins the next entry.
     held: Option<Waiting>,
@@ -298,9 +294,9 @@ struct Batch {
 impl Batch {
     fn add(&mut self, command: Waiting) {
         let kinds = [self.kind, command.kind];
-        let goes_along = kinds.contains(&Kind::Keys) || self.kind == command.kind;
-        let has_room = self.bytes + command.bytes <= ENTRY_BYTES_TARGET;
-        if self.commands.is_empty() || (goes_along && has_room) {
+        let is_compatible = kinds.contains(&Kind::Keys) || self.kind == command.kind;
+        let fits = self.bytes + command.bytes <= ENTRY_BYTES_TARGET;
+        if self.commands.is_empty() || (is_compatible && fits) {
             if command.kind != Kind::Keys {
                 self.kind = command.kind;
             }
@@ -315,7 +311,7 @@ impl Batch {
         self.held.is_some() || self.commands.len() >= ENTRY_COMMANDS_MAX
     }
 
-    /// Adds everything that waits, up to the limits of an entry.
+    /// Adds queued commands until the batch is full or the queue is empty.
     fn fill(&mut self, waiting: &mut mpsc::Receiver<Waiting>) {
         while !self.is_full()
             && let Ok(command) = waiting.try_recv()
@@ -325,12 +321,12 @@ impl Batch {
     }
 
     /// Whether the batch may be proposed while `in_flight` entries are in flight.
-    fn may_go(&self, in_flight: usize) -> bool {
+    fn may_propose(&self, in_flight: usize) -> bool {
         let in_flight_max = if self.is_full() { IN_FLIGHT_MAX } else { 1 };
         !self.commands.is_empty() && in_flight < in_flight_max
     }
 
-    /// Takes its commands out. A held command begins the next batch.
+    /// Removes and returns the commands. The held command, if any, starts the next batch.
     fn take(&mut self) -> Vec<Waiting> {
         let Self { commands, held, .. } = std::mem::take(self);
         if let Some(held) = held {
@@ -340,18 +336,18 @@ impl Batch {
     }
 }
 
-/// Splits a batch into commands and the senders of their outcomes, without those whose callers have given up.
-fn wanted(batch: Vec<Waiting>) -> (Vec<pb::Stamped>, Vec<Answer>) {
-    let wanted = batch
+/// Splits a batch into commands and outcome senders, dropping commands whose callers have stopped waiting.
+fn still_awaited(batch: Vec<Waiting>) -> (Vec<pb::Stamped>, Vec<OutcomeSender>) {
+    let awaited = batch
         .into_iter()
-        .filter(|waiting| !waiting.answer.is_closed());
-    wanted
-        .map(|waiting| (waiting.stamped, waiting.answer))
+        .filter(|waiting| !waiting.responder.is_closed());
+    awaited
+        .map(|waiting| (waiting.stamped, waiting.responder))
         .unzip()
 }
 
 async fn propose_batch(proposing: Proposing, batch: Vec<Waiting>) {
-    let (commands, answers) = wanted(batch);
+    let (commands, responders) = still_awaited(batch);
     if commands.is_empty() {
         return;
     }
@@ -359,32 +355,32 @@ async fn propose_batch(proposing: Proposing, batch: Vec<Waiting>) {
     let entry = encode_entry_at(proposing.clocks.wall_clocks().best_ms(), commands);
     let result = proposing.consensus.propose(entry, proposing.timeout).await;
     let took = started.elapsed();
-    metrics::proposed(answers.len(), took);
+    metrics::proposed(responders.len(), took);
     proposing.times.add(took);
     match result {
         Ok(applied) => {
-            let outcomes =
-                decode_outcomes(&applied.reply).filter(|outcomes| outcomes.len() == answers.len());
+            let outcomes = decode_outcomes(&applied.reply)
+                .filter(|outcomes| outcomes.len() == responders.len());
             match outcomes {
                 Some(outcomes) => {
-                    for (answer, outcome) in answers.into_iter().zip(outcomes) {
-                        // The caller may have given up.
-                        let _ = answer.send(Ok(outcome));
+                    for (responder, outcome) in responders.into_iter().zip(outcomes) {
+                        // The caller may have stopped waiting.
+                        let _ = responder.send(Ok(outcome));
                     }
                 }
-                None => answer_all(
-                    answers,
+                None => fail_all(
+                    responders,
                     &ApiError::Unknown("cannot decode the result of applying the command".into()),
                 ),
             }
         }
-        Err(error) => answer_all(answers, &error.into()),
+        Err(error) => fail_all(responders, &error.into()),
     }
 }
 
-fn answer_all(answers: Vec<Answer>, error: &ApiError) {
-    for answer in answers {
-        let _ = answer.send(Err(error.clone()));
+fn fail_all(responders: Vec<OutcomeSender>, error: &ApiError) {
+    for responder in responders {
+        let _ = responder.send(Err(error.clone()));
     }
 }
 
@@ -413,14 +409,14 @@ mod tests {
                 stamped,
                 bytes,
                 kind,
-                answer: oneshot::channel().0,
+                responder: oneshot::channel().0,
             };
             assert!(sender.try_send(waiting).is_ok());
         }
         queue
     }
 
-    /// The entries made from a queue, each as the numbers of its commands.
+    /// Batches a queue into entries, and returns the command numbers in each entry.
     fn entries(mut queue: mpsc::Receiver<Waiting>) -> Vec<Vec<u64>> {
         let (mut batch, mut entries) = (Batch::default(), Vec::new());
         loop {
@@ -453,9 +449,13 @@ mod tests {
         for (sizes, in_flight_max) in cases {
             let batch = batch_of(sizes);
             for in_flight in 0..=IN_FLIGHT_MAX {
-                let goes = batch.may_go(in_flight);
+                let is_proposed = batch.may_propose(in_flight);
                 let commands = sizes.len();
-                assert_eq!(goes, in_flight < in_flight_max, "{commands}, {in_flight}");
+                assert_eq!(
+                    is_proposed,
+                    in_flight < in_flight_max,
+                    "{commands}, {in_flight}"
+                );
             }
         }
     }
@@ -503,7 +503,7 @@ mod tests {
     #[test]
     fn nothing_is_begun_for_callers_that_have_given_up() {
         let waiting = |at| {
-            let (answer, outcome) = oneshot::channel();
+            let (responder, outcome) = oneshot::channel();
             let stamped = pb::Stamped {
                 at,
                 ..Default::default()
@@ -512,15 +512,15 @@ mod tests {
                 stamped,
                 bytes: 100,
                 kind: Kind::Metadata,
-                answer,
+                responder,
             };
             (waiting, outcome)
         };
         let (given_up, outcome) = waiting(0);
         let (patient, _outcome) = waiting(1);
         drop(outcome);
-        let (commands, answers) = wanted(vec![given_up, patient]);
-        assert_eq!(commands.len(), answers.len());
+        let (commands, responders) = still_awaited(vec![given_up, patient]);
+        assert_eq!(commands.len(), responders.len());
         assert!(matches!(&commands[..], [command] if command.at == 1));
     }
 }

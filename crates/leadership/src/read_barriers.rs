@@ -9,14 +9,14 @@ use tokio::time::timeout;
 
 use crate::error::{ApiError, Result};
 
-/// Readers of each kind that may wait; more are refused.
+/// The capacity of each queue. Further reads are rejected.
 const WAITING_MAX: usize = 16_384;
-/// How long a barrier is held back for others to join, if all its readers can wait.
-const SOON: Duration = Duration::from_millis(10);
+/// How long a barrier is delayed for more reads to join, if none of its reads is urgent.
+const BATCH_DELAY: Duration = Duration::from_millis(10);
 
 type Reader = oneshot::Sender<Result<()>>;
 
-/// One end of both queues. Readers that can wait have their own, so that only the first of them wakes the task.
+/// One end of both queues. Non-urgent reads have their own queue, so that only the first of them wakes the task.
 #[derive(Clone)]
 struct Queues<T> {
     now: T,
@@ -43,7 +43,7 @@ pub struct ReadBarriers {
 }
 
 impl ReadBarriers {
-    /// Starts the task that runs the barriers; it ends with the last clone of this value.
+    /// Starts the task that runs the barriers. It exits when the last clone of this value is dropped.
     pub fn new(consensus: Consensus, timeout: Duration) -> Self {
         let (queues, waiting) = queues();
         let waiting = Mutex::new(waiting);
@@ -53,19 +53,13 @@ impl ReadBarriers {
         Self { queues }
     }
 
-    /// Waits for a barrier that starts after this call.
-    ///
-    /// # Errors
-    /// As [`Consensus::barrier`]; `Overloaded` when too many readers wait.
+    /// Waits for a barrier that starts after this function is called. Fails with `Overloaded` if the queue is full.
     pub async fn barrier(&self) -> Result<()> {
         wait(&self.queues.now).await
     }
 
-    /// Like [`barrier`](Self::barrier), for calls that nobody is waiting for, such as heartbeats. The barrier may start
-    /// a few milliseconds later, so that more of them share it.
-    ///
-    /// # Errors
-    /// As [`barrier`](Self::barrier).
+    /// Like [`barrier`](Self::barrier), for background requests such as heartbeats. The barrier may start a few
+    /// milliseconds later, so that more requests share it.
     pub async fn barrier_soon(&self) -> Result<()> {
         wait(&self.queues.soon).await
     }
@@ -93,13 +87,13 @@ async fn run(
     while gather(&mut waiting, &mut readers).await {
         let result = consensus.barrier(timeout).await.map_err(ApiError::from);
         for reader in readers.drain(..) {
-            // The reader may have given up.
+            // The reader may have stopped waiting.
             let _ = reader.send(result.clone());
         }
     }
 }
 
-/// Collects the readers that share the next barrier. False: the queues are closed.
+/// Collects the readers that share the next barrier. Returns false if the queues are closed.
 async fn gather(waiting: &mut Queues<mpsc::Receiver<Reader>>, readers: &mut Vec<Reader>) -> bool {
     let Queues { now, soon } = waiting;
     tokio::select! {
@@ -107,11 +101,11 @@ async fn gather(waiting: &mut Queues<mpsc::Receiver<Reader>>, readers: &mut Vec<
         Some(reader) = now.recv() => readers.push(reader),
         Some(reader) = soon.recv() => {
             readers.push(reader);
-            readers.extend(timeout(SOON, now.recv()).await.ok().flatten());
+            readers.extend(timeout(BATCH_DELAY, now.recv()).await.ok().flatten());
         }
         else => return false,
     }
-    // Calls that have already arrived join the queue first.
+    // Let requests that have already arrived join the queue.
     tokio::task::yield_now().await;
     for queue in [now, soon] {
         readers.extend(std::iter::from_fn(|| queue.try_recv().ok()).take(WAITING_MAX));
@@ -125,7 +119,7 @@ mod tests {
 
     use super::*;
 
-    /// How long readers are collected when one asks, and perhaps another a little later; and how many there are then.
+    /// Queues one read and optionally a later one (`true` means non-urgent). Returns the batching delay and batch size.
     async fn gathered(first: bool, later: Option<bool>) -> (Duration, usize) {
         let (queues, mut waiting) = queues();
         let ask = |can_wait: bool| {
@@ -140,7 +134,7 @@ mod tests {
             started.elapsed()
         };
         let asking = async {
-            tokio::time::sleep(SOON / 2).await;
+            tokio::time::sleep(BATCH_DELAY / 2).await;
             if let Some(can_wait) = later {
                 ask(can_wait);
             }
@@ -152,10 +146,10 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn who_can_wait_lets_others_join_and_holds_up_nobody() {
         let (took, count) = gathered(true, Some(true)).await;
-        assert!(took >= SOON && count == 2, "{took:?}, {count}");
+        assert!(took >= BATCH_DELAY && count == 2, "{took:?}, {count}");
         let (took, count) = gathered(true, Some(false)).await;
-        assert!(took < SOON && count == 2, "{took:?}, {count}");
+        assert!(took < BATCH_DELAY && count == 2, "{took:?}, {count}");
         let (took, count) = gathered(false, None).await;
-        assert!(took < SOON / 2 && count == 1, "{took:?}, {count}");
+        assert!(took < BATCH_DELAY / 2 && count == 1, "{took:?}, {count}");
     }
 }

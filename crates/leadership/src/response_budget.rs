@@ -8,26 +8,26 @@ use crate::error::{ApiError, Result};
 /// The maximum size of a response that the client can request in parts.
 pub const PART_BYTES_MAX: usize = 64 << 20;
 
-/// The bytes left for the messages of an answer.
+/// Tracks how many bytes a response has left for further messages.
 pub struct ResponseBudget {
     bytes: usize,
     left: usize,
-    /// What to do about an answer that is too long.
+    /// Appended to the error when the response is too large.
     advice: &'static str,
 }
 
 impl ResponseBudget {
-    /// For an answer that can be asked for in parts.
+    /// A budget for a response that the client can request in parts.
     pub fn of_part(advice: &'static str) -> Self {
         Self::new(PART_BYTES_MAX, advice)
     }
 
-    /// For an answer that comes as a whole.
+    /// A budget for a response that cannot be split.
     pub fn of_whole(advice: &'static str) -> Self {
         Self::new(MAX_ENCODE_BYTES, advice)
     }
 
-    /// For a response of at most `bytes`.
+    /// A budget of `bytes`. If it is exceeded, the error message ends with `advice`.
     pub fn new(bytes: usize, advice: &'static str) -> Self {
         Self {
             bytes,
@@ -36,20 +36,20 @@ impl ResponseBudget {
         }
     }
 
-    /// Takes room for a message, and returns whether there was enough. The first one always fits, so that a caller
-    /// who continues after the last message makes progress.
+    /// Charges a message to the budget, and returns whether it fit. The first message always fits, so that a paginating
+    /// client makes progress.
     pub fn fits(&mut self, message: &impl Message) -> bool {
-        // Its tag and length take room, too.
+        // Allow for the field's tag and length prefix.
         let bytes = message.encoded_len() + 6;
         let fits = bytes <= self.left || self.left == self.bytes;
         self.left = self.left.saturating_sub(bytes);
         fits
     }
 
-    /// Takes room for a message.
+    /// Charges a message to the budget.
     ///
     /// # Errors
-    /// There is none: the answer would get too long.
+    /// The message does not fit.
     pub fn take(&mut self, message: &impl Message) -> Result<()> {
         if self.fits(message) {
             return Ok(());
@@ -77,18 +77,18 @@ mod tests {
 
     #[test]
     fn an_answer_is_refused_where_it_gets_too_long() {
-        let mut room = ResponseBudget::new(1 << 20, "ask for less");
+        let mut budget = ResponseBudget::new(1 << 20, "ask for less");
         for _ in 0..10 {
-            assert_eq!(room.take(&message(100_000)), Ok(()));
+            assert_eq!(budget.take(&message(100_000)), Ok(()));
         }
-        let refused = room.take(&message(100_000));
-        assert!(refused.is_err_and(|error| error.to_string().contains("1 MiB; ask for less")));
+        let rejected = budget.take(&message(100_000));
+        assert!(rejected.is_err_and(|error| error.to_string().contains("1 MiB; ask for less")));
     }
 
     #[test]
     fn a_part_has_one_message_at_least() {
-        let mut room = ResponseBudget::new(1000, "");
-        assert!(room.fits(&message(2000)));
-        assert!(!room.fits(&message(1)));
+        let mut budget = ResponseBudget::new(1000, "");
+        assert!(budget.fits(&message(2000)));
+        assert!(!budget.fits(&message(1)));
     }
 }

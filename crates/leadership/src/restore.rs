@@ -14,18 +14,18 @@ use crate::node::Node;
 
 /// 2025-01-01, in milliseconds since the Unix epoch.
 const ORIGIN_MS: u64 = 1_735_689_600_000;
-/// A clock that is centuries ahead must not move ids into Milvus's range.
+/// Caps the elapsed time, so that a clock that is centuries ahead cannot move IDs into Milvus's range.
 const ELAPSED_MS_MAX: u64 = 1 << 43;
 /// A backup's time can be seconds ahead of the clock. If it is further ahead, the clock is wrong.
 const WAIT_MAX: Duration = Duration::from_secs(10);
 
-/// How fast a counter may grow, and what is skipped if it is ahead of the time anyway.
+/// A counter's maximum growth rate, and the amount to skip if it is already ahead of the time-based value.
 struct Counter {
     per_ms: u64,
     fallback: u64,
 }
 
-/// These stay below 2^53, which JavaScript can represent, until 2059.
+/// At this rate, IDs stay below 2^53, the limit of JavaScript's exact integers, until 2059.
 const IDS: Counter = Counter {
     per_ms: 8192,
     fallback: 1 << 40,
@@ -72,7 +72,7 @@ pub(crate) async fn wait_for_wall_clock(node: &Node, bound: Ts) {
     }
 }
 
-/// Completes a restore before the epoch serves. If the leader fails meanwhile, the next one repeats it.
+/// Completes a pending restore before the epoch starts serving. If this leader fails, the next one repeats the steps.
 pub(crate) async fn complete(node: &Node, epoch: &Epoch) -> Result<()> {
     let Some(pending) = node.state().pending_restore() else {
         return Ok(());

@@ -2,20 +2,20 @@
 
 use std::time::Duration;
 
-/// Limits of proposals, and the windows of timestamps and ids.
+/// Proposal limits, and the window sizes for timestamps and IDs.
 #[derive(Clone, Debug, PartialEq)]
 pub struct LeadershipSettings {
-    /// Commands that may wait to be proposed; more are rejected.
+    /// The maximum number of commands waiting to be proposed. Further commands are rejected.
     pub proposals_max: usize,
     /// How long a request waits for its command to be applied.
     pub propose_timeout: Duration,
     /// How far ahead timestamps are reserved on the log.
     pub clock_window: Duration,
-    /// How long the clocks must show a jump before it counts as time.
+    /// The longest time that a clock jump must persist before it counts toward ages.
     pub clock_confirm: Duration,
-    /// Ids reserved on the log at a time.
+    /// How many IDs one log entry reserves.
     pub id_window: u64,
-    /// How often the leader checks that its lease still runs.
+    /// How often the leader checks that its lease is still valid.
     pub lease_check_interval: Duration,
 }
 

@@ -11,25 +11,25 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 
-/// Snapshots read at a time on one replica.
+/// The maximum number of concurrent snapshot downloads from one replica.
 pub const SNAPSHOTS_MAX: usize = 2;
-/// Frames buffered for a reader.
-const AHEAD: usize = 1;
-/// How long a reader may take for one frame.
+/// The number of frames that are buffered for a client.
+const BUFFERED_FRAMES: usize = 1;
+/// How long a client may take to receive one frame.
 const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Passes messages on, until the reader takes too long for one of them.
+/// Forwards `messages`, and aborts the stream if the client stops reading.
 pub fn with_stall_timeout<T: Send + 'static>(
     mut messages: BoxStream<'static, std::result::Result<T, Status>>,
 ) -> BoxStream<'static, std::result::Result<T, Status>> {
-    let (sender, receiver) = mpsc::channel(AHEAD);
+    let (sender, receiver) = mpsc::channel(BUFFERED_FRAMES);
     tokio::spawn(quorate_runtime::tasks::run_once(
         "snapshot-read",
         async move {
             loop {
                 let message = tokio::select! {
                     message = messages.next() => message,
-                    // The reader has gone.
+                    // The client has disconnected.
                     () = sender.closed() => None,
                 };
                 let Some(message) = message else {
@@ -37,7 +37,7 @@ pub fn with_stall_timeout<T: Send + 'static>(
                 };
                 match tokio::time::timeout(STALL_TIMEOUT, sender.send(message)).await {
                     Ok(Ok(())) => {}
-                    // The reader has gone.
+                    // The client has disconnected.
                     Ok(Err(_)) => return,
                     Err(_) => {
                         tracing::warn!(
@@ -49,7 +49,7 @@ pub fn with_stall_timeout<T: Send + 'static>(
             }
         },
     ));
-    // Otherwise all that is ready would be sent at once, on a thread that writes need, too.
+    // Yield between messages, so that a download does not monopolize a thread that also serves writes.
     let one_by_one = |message| async {
         tokio::task::yield_now().await;
         message

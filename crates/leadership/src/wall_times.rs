@@ -11,16 +11,15 @@ use crate::epoch::Epoch;
 use crate::error::{ApiError, Result};
 use crate::node::Node;
 
-/// The conversion at one moment.
+/// Converts timestamps to wall-clock times, as of the moment when it was created.
 pub struct WallTimes {
     time: TimeRow,
     now: Ts,
-    /// A jump of the clocks that only the leader knows so far: the last timestamp before it, and its length in ms.
+    /// A clock jump that is not in the replicated state yet: the last timestamp before it, and its length in ms.
     jump: Option<(Ts, u64)>,
 }
 
 impl WallTimes {
-    /// The conversion on a replica that does not lead.
     pub(crate) fn of_state(state: &State) -> Self {
         Self {
             time: state.time().clone(),
@@ -31,9 +30,9 @@ impl WallTimes {
 
     pub(crate) fn of_leader(state: &State, epoch: &Epoch) -> Self {
         let (time, now) = (state.time().clone(), epoch.clock.stamp());
-        let mut shown = epoch.clock.wall_clocks();
-        shown.reached_ms = shown.reached_ms.or(Some(shown.own_ms));
-        let jump = match ClockGap::of(&time, now, shown) {
+        let mut readings = epoch.clock.wall_clocks();
+        readings.reached_ms = readings.reached_ms.or(Some(readings.own_ms));
+        let jump = match ClockGap::of(&time, now, readings) {
             ClockGap::Ahead(ms) if ms > time.ahead_ms + APART_MS => {
                 Some((epoch.clock_watch.right_until(), ms - time.ahead_ms))
             }
@@ -42,9 +41,9 @@ impl WallTimes {
         Self { time, now, jump }
     }
 
-    /// The wall-clock time of a timestamp, in the same form. 0 stays 0.
+    /// Converts a timestamp to wall-clock time, keeping its logical part. Zero is returned unchanged.
     pub fn at(&self, stamp: Ts) -> Ts {
-        // A later one was read from the wall clocks.
+        // A timestamp in the future was taken from a wall clock, so it needs no conversion.
         if stamp.is_zero() || stamp.ms() > self.now.ms() + APART_MS {
             return stamp;
         }
@@ -58,7 +57,7 @@ impl WallTimes {
         self.at(self.now)
     }
 
-    /// The wall-clock time so many seconds ago; zero for 0 seconds.
+    /// The wall-clock time `seconds` ago, or zero if `seconds` is 0.
     pub fn ago(&self, seconds: u64) -> Ts {
         match seconds {
             0 => Ts::ZERO,
@@ -68,10 +67,10 @@ impl WallTimes {
 }
 
 impl Node {
-    /// The conversion for a response.
+    /// Creates the converter for the timestamps in a response.
     ///
     /// # Errors
-    /// `NotLeader`: the clocks may have jumped, and only the leader knows since when.
+    /// `NotLeader` on a follower whose clock may have jumped, because only the leader knows when the jump happened.
     pub fn wall_times(&self, state: &State, consistency: Consistency) -> Result<WallTimes> {
         if let Ok(epoch) = self.epoch() {
             return Ok(WallTimes::of_leader(state, &epoch));

@@ -1,8 +1,8 @@
 //! Serves a client port: HTTP/2 with `quorate-http2`, and HTTP/1.1 with hyper. The protocol is detected from the first
 //! bytes of a connection, with or without TLS.
 //!
-//! Each request carries its [`Caller`] and is canceled at the client's deadline. A port can intercept complete requests
-//! before that, to serve them in batches.
+//! Each request carries its [`Caller`] and is canceled at the client's deadline. A port may also have a fast path,
+//! which intercepts complete requests and serves them in batches.
 
 #[cfg(test)]
 mod tests;
@@ -41,11 +41,11 @@ use crate::tls::{Caller, ServerConnection};
 type BoxError = Box<dyn std::error::Error + Send + Sync>;
 type Answered = Result<Response<Body>, Infallible>;
 
-/// Makes what takes the whole requests of one caller.
+/// Creates the fast path for one connection.
 pub type FastPathFactory = Arc<dyn Fn(&Caller) -> Box<dyn FastPath> + Send + Sync>;
 
-/// Serves these connections until `closed`, and then until their calls have ended. [`server_settings`] has the settings.
-/// `fast_path` is asked before the service.
+/// Serves `connections` until `closed` is cancelled, then waits for running requests to complete. Requests are offered
+/// to `fast_path` before `service`. See [`server_settings`] for `settings`.
 ///
 /// [`server_settings`]: crate::channel::server_settings
 pub async fn serve_port<S>(
@@ -64,7 +64,7 @@ pub async fn serve_port<S>(
     let service = ShortLayer.layer(service);
     let open = TaskTracker::new();
     {
-        // Dropped before the last calls end: the port takes no more connections then.
+        // Drop the listener at the end of this block, so that the port is closed while requests drain.
         let mut connections = pin!(connections);
         loop {
             let connection = tokio::select! {
@@ -86,14 +86,14 @@ pub async fn serve_port<S>(
     open.wait().await;
 }
 
-/// Runs a connection to its end: here, and after [`ConnectionHandle::move_to`] in that runtime.
+/// Runs a connection until it closes, moving it to another runtime if [`ConnectionHandle::move_to`] is called.
 async fn run_movable(line: ConnectionHandle, mut serving: BoxFuture<'static, ()>) {
     let here = poll_fn(|cx| match line.runtime() {
         Some(runtime) => Poll::Ready(Some(runtime)),
         None => serving.poll_unpin(cx).map(|()| None),
     });
     if let Some(runtime) = here.await {
-        // It fails only if that runtime shuts down, which closes the connection.
+        // This fails only if the other runtime shuts down, which closes the connection.
         let _ = AbortOnDropHandle::new(runtime.spawn(serving)).await;
     }
 }
@@ -116,7 +116,7 @@ async fn serve_connection<S>(
         begun = connection.speaks_http2() => begun,
         () = closed.cancelled() => return,
     };
-    // Probes leave before they have said anything.
+    // TCP probes disconnect without sending anything.
     let Ok(speaks_http2) = speaks_http2 else {
         return;
     };
@@ -153,7 +153,7 @@ where
     S::Future: Send + 'static,
 {
     let service = TowerToHyperService::new(service);
-    // With a timer, a client must send its headers in time.
+    // hyper enforces its header read timeout only if it has a timer.
     let mut builder = http1::Builder::new();
     builder.timer(TokioTimer::new());
     let mut serving = pin!(builder.serve_connection(TokioIo::new(connection), service));
@@ -188,7 +188,7 @@ where
     }
 
     fn call(&mut self, request: Request<B>) -> Self::Future {
-        let mut request = request.map(|body| Body::new(body.map_err(broken_off)));
+        let mut request = request.map(|body| Body::new(body.map_err(body_error)));
         request.extensions_mut().insert(self.caller.clone());
         let time = request
             .headers()
@@ -198,9 +198,9 @@ where
             return Either::Left(self.inner.call(request));
         };
         let is_grpc = is_grpc(request.headers());
-        let answer = timeout(time, self.inner.call(request));
+        let response = timeout(time, self.inner.call(request));
         Either::Right(Box::pin(async move {
-            answer.await.unwrap_or_else(|_| {
+            response.await.unwrap_or_else(|_| {
                 Ok(match is_grpc {
                     true => deadline_exceeded().into_http(),
                     false => gateway_error(&deadline_exceeded()),
@@ -210,8 +210,8 @@ where
     }
 }
 
-/// The status in whose place the rest of a request is missing.
-fn broken_off(error: impl Into<BoxError>) -> Status {
+/// Converts an error from reading a request body to a gRPC status.
+fn body_error(error: impl Into<BoxError>) -> Status {
     let error = error.into();
     match error.downcast_ref::<BodyError>() {
         Some(end) => Status::cancelled(end.to_string()),
@@ -224,15 +224,15 @@ pub(crate) fn deadline_exceeded() -> Status {
     Status::deadline_exceeded("context deadline exceeded")
 }
 
-/// What all answers of gRPC begin with, and what those end with that are no refusals.
-static BEGIN: LazyLock<Arc<(StatusCode, HeaderMap)>> = LazyLock::new(|| {
+/// The status and headers of a successful gRPC response.
+static OK_HEAD: LazyLock<Arc<(StatusCode, HeaderMap)>> = LazyLock::new(|| {
     let kind = HeaderValue::from_static("application/grpc");
     Arc::new((
         StatusCode::OK,
         HeaderMap::from_iter([(header::CONTENT_TYPE, kind)]),
     ))
 });
-static END: LazyLock<Arc<HeaderMap>> = LazyLock::new(|| {
+static OK_TRAILERS: LazyLock<Arc<HeaderMap>> = LazyLock::new(|| {
     let status = HeaderName::from_static("grpc-status");
     Arc::new(HeaderMap::from_iter([(
         status,
@@ -240,15 +240,15 @@ static END: LazyLock<Arc<HeaderMap>> = LazyLock::new(|| {
     )]))
 });
 
-/// The complete answer to a gRPC call: its message, framed as in one, or a refusal.
+/// Builds a fast path response from a message with its gRPC framing, or from an error.
 pub fn fast_response(message: Result<Bytes, Status>) -> FastResponse {
     match message {
         Ok(message) => FastResponse {
-            head: BEGIN.clone(),
-            rest: Some((message, END.clone())),
+            head: OK_HEAD.clone(),
+            rest: Some((message, OK_TRAILERS.clone())),
         },
-        Err(refusal) => {
-            let (head, ()) = shorten(refusal.into_http::<()>()).into_parts();
+        Err(status) => {
+            let (head, ()) = shorten(status.into_http::<()>()).into_parts();
             FastResponse {
                 head: Arc::new((head.status, head.headers)),
                 rest: None,

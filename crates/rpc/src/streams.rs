@@ -13,12 +13,12 @@ use crate::refusal;
 use crate::status::{Code, not_applied, to_grpc};
 use crate::tls::Caller;
 
-/// Bounds the streams of each connection.
+/// Limits the open streaming RPCs on each connection.
 #[derive(Clone, Copy, Debug)]
 pub struct StreamLayer {
-    /// Streams that may be open at a time.
+    /// The maximum number of open streaming RPCs on one connection.
     pub most: usize,
-    /// Whether a call of this path is a stream.
+    /// Whether a gRPC path names a streaming RPC.
     pub is_stream: fn(&str) -> bool,
 }
 
@@ -36,24 +36,25 @@ impl Middleware for StreamLayer {
                 "this connection has {most} open streams; put more watches on one stream, or open \
                  another connection"
             );
-            let refused = not_applied(to_grpc(Code::TooManyRequests, why));
-            let refused = refusal::resource_exhausted(refusal::is_grpc(request.headers()), refused);
-            return respond(refused);
+            let rejected = not_applied(to_grpc(Code::TooManyRequests, why));
+            let rejected =
+                refusal::resource_exhausted(refusal::is_grpc(request.headers()), rejected);
+            return respond(rejected);
         };
-        let answer = inner.call(request);
+        let response = inner.call(request);
         defer(async move {
-            let answer = answer.await?;
-            if answer.body().is_end_stream() {
-                return Ok(answer);
+            let response = response.await?;
+            if response.body().is_end_stream() {
+                return Ok(response);
             }
-            // The stream counts until the answer has ended.
+            // The stream counts toward the limit until the response body is dropped.
             let counted = |body: Body| {
                 body.map_frame(move |frame| {
                     let _open = &stream;
                     frame
                 })
             };
-            Ok(answer.map(|body| Body::new(counted(body))))
+            Ok(response.map(|body| Body::new(counted(body))))
         })
     }
 }
@@ -74,7 +75,7 @@ mod tests {
 
     #[tokio::test]
     async fn streams_beyond_the_limit_are_refused_and_other_calls_are_not() {
-        let answer =
+        let handler =
             |_| async { Ok::<_, Infallible>(Response::new(Body::new(Full::from("told")))) };
         let layer = StreamLayer {
             most: 2,
@@ -93,24 +94,24 @@ mod tests {
             let grpc = "application/grpc".parse().unwrap();
             request.headers_mut().insert("content-type", grpc);
             request.extensions_mut().insert(caller.clone());
-            let served = layer.layer(service_fn(answer)).oneshot(request).await;
+            let served = layer.layer(service_fn(handler)).oneshot(request).await;
             let served = served.unwrap();
             match Status::from_header_map(served.headers()) {
-                Some(refusal) => Err(refusal.code()),
+                Some(status) => Err(status.code()),
                 None => Ok(served),
             }
         };
         let first = call("/Watch", &caller).await.unwrap();
         let second = call("/Watch", &caller).await.unwrap();
-        let refused = call("/Watch", &caller).await.unwrap_err();
-        assert_eq!(refused, GrpcCode::ResourceExhausted);
+        let rejected = call("/Watch", &caller).await.unwrap_err();
+        assert_eq!(rejected, GrpcCode::ResourceExhausted);
         assert!(call("/Put", &caller).await.is_ok());
         let other = Caller {
             line: ConnectionHandle::default(),
             ..caller.clone()
         };
         assert!(call("/Watch", &other).await.is_ok());
-        // One that has ended makes room.
+        // Closing a stream frees its slot.
         drop(first);
         assert!(call("/Watch", &caller).await.is_ok());
         drop(second);

@@ -7,7 +7,7 @@ use tonic::body::Body;
 use crate::calls;
 use crate::middleware::{Handling, HttpService, Middleware, defer};
 
-/// A layer that puts a message into UNIMPLEMENTED answers that have none.
+/// A layer that adds a message to UNIMPLEMENTED responses that have none.
 pub fn unimplemented_layer(version: &'static str) -> UnimplementedLayer {
     UnimplementedLayer { version }
 }
@@ -24,9 +24,9 @@ impl Middleware for UnimplementedLayer {
     fn call<S: HttpService>(&self, inner: &mut S, request: http::Request<Body>) -> Handling<S> {
         let uri = request.uri().clone();
         let version = self.version;
-        let answer = inner.call(request);
+        let response = inner.call(request);
         defer(async move {
-            let response = answer.await?;
+            let response = response.await?;
             if !is_bare_unimplemented(response.headers()) {
                 return Ok(response);
             }

@@ -10,7 +10,7 @@ use crate::target::{ClusterRecord, PieceName, SnapshotName};
 pub(super) struct Files {
     pub snapshots: Vec<SnapshotName>,
     pub pieces: Vec<PieceName>,
-    /// With the number in each name.
+    /// Each record with the target ID from its file name.
     pub records: Vec<(u64, ClusterRecord)>,
 }
 
@@ -23,7 +23,7 @@ pub struct ClusterBackup {
     snapshots: Vec<SnapshotName>,
     records: Vec<(u64, ClusterRecord)>,
     windows: Vec<Window>,
-    /// The chain that reaches furthest, from its first piece that is here.
+    /// The chain that reaches the highest log index, starting at its oldest remaining piece.
     newest_chain: Vec<PieceName>,
 }
 
@@ -40,7 +40,7 @@ impl ClusterBackup {
         }
     }
 
-    /// What can be restored, oldest first.
+    /// The restorable ranges, oldest first.
     pub fn windows(&self) -> &[Window] {
         &self.windows
     }
@@ -57,14 +57,14 @@ impl ClusterBackup {
         self.records.iter().any(|(id, _)| *id == target_id)
     }
 
-    /// The cluster and log index that it was restored from, if it has recorded that.
+    /// The cluster and log index that this cluster was restored from, if recorded.
     pub fn restored_from(&self) -> Option<&(String, u64)> {
         self.records
             .iter()
             .find_map(|(_, it)| it.restored_from.as_ref())
     }
 
-    /// Whether it has replaced `other`, and `other` has written nothing since.
+    /// Whether this cluster has replaced `other`, and `other` has written nothing since.
     pub(super) fn replaces(&self, other: &Self) -> bool {
         let mut ends = self
             .records
@@ -73,7 +73,7 @@ impl ClusterBackup {
         self.id != other.id && ends.any(|end| *end >= other.last_index())
     }
 
-    /// The highest log index in any of its files; 0 if it has only a record.
+    /// The highest log index in any of the cluster's files, or 0 if it has only a record.
     pub fn last_index(&self) -> u64 {
         let saved = self.snapshots.last().map_or(0, |it| it.index);
         saved.max(self.newest_piece().map_or(0, |it| it.last))
@@ -87,7 +87,7 @@ impl ClusterBackup {
     /// The last state that the cluster has backed up.
     ///
     /// # Errors
-    /// No snapshot and chain of pieces lead to it.
+    /// That state cannot be restored, because a snapshot or piece is missing.
     pub fn latest(&self) -> Result<Position, Unrestorable> {
         let id = &self.id;
         let problem = match (self.last_restorable(), self.newest_chain.first()) {
@@ -120,7 +120,7 @@ impl ClusterBackup {
         Some(Choice::latest(&self.id, self.last_restorable()?))
     }
 
-    /// The states whose times the file names give, in the order of the log.
+    /// The states whose times are known from file names, in log order.
     pub(crate) fn positions(&self) -> Vec<Position> {
         let mut positions: Vec<Position> =
             self.windows.iter().flat_map(Window::positions).collect();
@@ -161,10 +161,7 @@ impl ClusterBackup {
         span.is_some_and(|span| span.contains(&wanted))
     }
 
-    /// The window with the state at `until`, which must not be an ambiguous time.
-    ///
-    /// # Errors
-    /// That state cannot be restored.
+    /// The window that contains the state at `until`, which must not be an ambiguous time.
     pub(crate) fn window_at(&self, until: Until) -> Result<&Window, Unrestorable> {
         let contains = |window: &&Window| match until {
             Until::Index(index) => (window.from.index..=window.until.index).contains(&index),

@@ -11,9 +11,9 @@ const PRINTABLE_MS: u64 = 253_402_300_799_999;
 /// A state of a cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Position {
-    /// Its last log index.
+    /// The index of the last log entry in the state.
     pub index: u64,
-    /// Its time, in milliseconds since the Unix epoch.
+    /// The time of the state, in milliseconds since the Unix epoch.
     pub ms: u64,
 }
 

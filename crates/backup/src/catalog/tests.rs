@@ -84,7 +84,7 @@ impl Check {
         Ok(reported)
     }
 
-    /// Compares a restore with a promise. Only a corrupt file, which no listing shows, may break one.
+    /// Checks that a restore yields the promised state. It may fail only on a corrupt file, which listings cannot show.
     async fn expect(
         &self,
         cluster_id: Option<&str>,
@@ -127,7 +127,7 @@ impl Check {
         .max()
     }
 
-    /// Returns whether a restore without options is promised.
+    /// Checks a restore without options, and returns whether the catalog promises one.
     async fn check_latest(&self) -> Result<bool, String> {
         let latest = |catalog: &Catalog| {
             let cluster = catalog.latest_cluster().ok()?;

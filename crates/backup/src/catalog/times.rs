@@ -1,16 +1,16 @@
 //! Finds the times that do not identify one state, because a clock was set back.
 //!
-//! The archive cannot tell whether the clock was wrong before that step or after it. So a time is ambiguous from the
-//! last state that is in order with all later ones to the first that is in order with all earlier ones.
+//! The archive does not show whether the clock was wrong before or after the step back. So the ambiguous range extends
+//! from the last correctly ordered state before the step to the first correctly ordered state after it.
 
 use std::ops::Range;
 
 use super::Position;
 
-/// Smaller steps back are jitter: the leader's estimate of the members' clocks varies, and so do the clocks.
+/// A step back up to this size is jitter: both the members' clocks and the leader's estimate of them vary slightly.
 pub(crate) const JITTER_MS: u64 = 1000;
 
-/// The ambiguous times among positions in the order of the log.
+/// The ambiguous time ranges in `positions`, which must be in log order.
 pub(super) fn ambiguous(positions: &[Position]) -> Vec<Range<u64>> {
     let mut times: Vec<u64> = Vec::with_capacity(positions.len());
     for position in positions {
@@ -23,7 +23,7 @@ pub(super) fn ambiguous(positions: &[Position]) -> Vec<Range<u64>> {
         earliest_later[at - 1] = earliest_later[at - 1].min(earliest_later[at]);
     }
     let (mut ranges, mut open) = (Vec::new(), None);
-    // The latest time so far, and that of the last state in order.
+    // The latest time so far, and the time of the last correctly ordered state.
     let (mut latest, mut in_order) = (0, None);
     for (ms, earliest) in times.into_iter().zip(earliest_later) {
         latest = latest.max(ms);
@@ -55,9 +55,9 @@ mod tests {
     #[test]
     fn only_a_step_back_makes_times_ambiguous() {
         assert_eq!(of(&[10.0, 12.0, 11.5, 500.0, 500.0]), []);
-        // Ahead for a moment.
+        // The clock was briefly ahead.
         assert_eq!(of(&[8.0, 10.0, 70.0, 14.0, 60.0, 72.0, 80.0]), [(10, 72)]);
-        // Behind for a moment.
+        // The clock was briefly behind.
         assert_eq!(of(&[10.0, 60.0, 70.0, 20.0, 76.0, 80.0]), [(10, 76)]);
         // The clock has not caught up yet.
         assert_eq!(of(&[70.0, 14.0, 16.0]), [(14, 70)]);

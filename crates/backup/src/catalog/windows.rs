@@ -5,16 +5,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::{JITTER_MS, Position};
 use crate::target::{PieceName, SnapshotName};
 
-/// States without a gap between them, all of which can be restored.
+/// A contiguous range of restorable states.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Window {
     /// The first state.
     pub from: Position,
-    /// The last one.
+    /// The last state.
     pub until: Position,
-    /// Oldest first; at least one.
+    /// The snapshots in the range, oldest first. Never empty.
     pub snapshots: Vec<SnapshotName>,
-    /// The chain from the first snapshot on.
+    /// The chain of pieces that follows the first snapshot.
     pub(crate) pieces: Vec<PieceName>,
 }
 
@@ -39,15 +39,15 @@ impl Window {
         })
     }
 
-    /// The states whose times the file names give, in the order of the log.
+    /// The states whose times are known from file names, in log order.
     pub(super) fn positions(&self) -> impl Iterator<Item = Position> {
         let ends = self.pieces.iter().map(Position::from);
         [self.from].into_iter().chain(ends).chain([self.until])
     }
 }
 
-/// The chains of pieces, newest first. Of several pieces that continue the same one, the branch that reaches furthest
-/// counts: the others were written by deposed leaders, or are repeated uploads.
+/// Links pieces into chains, newest chain first. Where a chain forks, the branch with the highest log index is kept:
+/// the other branches come from deposed leaders or repeated uploads.
 pub(super) fn chains(pieces: &[PieceName]) -> Vec<Vec<PieceName>> {
     let by_id: BTreeMap<u64, &PieceName> = pieces.iter().map(|it| (it.id, it)).collect();
     let ends: BTreeSet<&PieceName> = pieces.iter().collect();
@@ -69,7 +69,7 @@ pub(super) fn chains(pieces: &[PieceName]) -> Vec<Vec<PieceName>> {
     chains
 }
 
-/// What can be restored, oldest first. `snapshots` are sorted by index.
+/// The restorable ranges, oldest first. `snapshots` must be sorted by index.
 pub(super) fn windows(snapshots: &[SnapshotName], chains: Vec<Vec<PieceName>>) -> Vec<Window> {
     let mut left = snapshots.to_vec();
     let mut windows = Vec::new();
@@ -98,7 +98,7 @@ mod tests {
 
     use super::*;
 
-    /// Snapshots by index, and pieces as first index, last index, previous id and id. Time is ten times the index.
+    /// Takes snapshot indexes, and pieces as `[first, last, previous ID, ID]`. Each time is ten times the index.
     fn windows_of(snapshots: &[u64], pieces: &[[u64; 4]]) -> Vec<Window> {
         let snapshot = |&index: &u64| SnapshotName {
             cluster_id: "c".into(),

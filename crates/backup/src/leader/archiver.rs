@@ -16,7 +16,7 @@ use crate::metrics;
 use crate::subsystem::Backup;
 use crate::survey::{Continuation, Survey};
 
-/// Time between two pieces under load. An election and an upload must fit into the rest of 5 s.
+/// The interval between pieces under load. It leaves time for an election and an upload within the 5 s RPO.
 const PERIOD: Duration = Duration::from_secs(2);
 /// Longest time between two pieces while the cluster is idle.
 const IDLE_PERIOD: Duration = Duration::from_secs(600);
@@ -42,7 +42,7 @@ struct Archiver<'a> {
     backup: &'a Backup,
     scope: &'a Scope,
     chain: Chain,
-    /// When the last upload began; `None`: the next one is due.
+    /// When the last upload began. `None` means that the next upload is due immediately.
     written_at: Option<Instant>,
 }
 
@@ -72,17 +72,17 @@ impl<'a> Archiver<'a> {
         (archiver, gap.map(|(reason, _)| reason.clone()))
     }
 
-    /// Reports that the pieces from here on continue each other. A chain that `is_new` needs a snapshot.
+    /// Reports that the chain is contiguous from the current index. A new chain also requests a snapshot.
     fn start(&mut self, is_new: bool) {
         if self.chain.header.files_since_ms == 0 {
             let retention = self.backup.settings().file_retention;
             self.chain.header.files_since_ms = self.chain.next_files_since_ms(retention);
         }
-        // A piece would make the target look broken until the snapshot is there.
+        // Delay a new chain's first piece: without its snapshot, the piece would make the target look broken.
         self.written_at = is_new.then(Instant::now);
         let index = self.chain.archived_index;
         self.report(|progress| {
-            // A new chain may have nothing to write yet. The next survey or upload finds an error that lasts.
+            // A new chain may have nothing to upload, so clear the error here. A persistent error will recur.
             (progress.continuous_from, progress.archive_error) = (Some(index), None);
             if is_new {
                 progress.snapshot_from = progress.snapshot_from.max(index);
@@ -90,10 +90,10 @@ impl<'a> Archiver<'a> {
         });
     }
 
-    /// Reads the log, and then reports the chain's progress together with a change. In this order, a backlog never shows
-    /// as no lag.
+    /// Publishes the chain's progress together with `change`. It reads the log first, so that a backlog is never
+    /// reported as zero lag.
     fn report(&mut self, change: impl FnOnce(&mut Progress)) {
-        // The next read reports a failure.
+        // If this read fails, the next one reports the error.
         let _ = self.fill();
         self.scope.update(|progress| {
             progress.archived_index = self.chain.archived_index;
@@ -103,7 +103,7 @@ impl<'a> Archiver<'a> {
         });
     }
 
-    /// A full piece may hide writes behind it.
+    /// When the oldest unarchived write was proposed. If the piece is full, assume that unread writes follow it.
     fn oldest_write(&self) -> Option<Instant> {
         self.chain
             .oldest_write
@@ -160,7 +160,7 @@ impl<'a> Archiver<'a> {
             return Ok(());
         }
         let survey = self.scope.wait_for(|it| it.survey.clone()).await;
-        // Until a snapshot leads to this chain, the backup before it keeps its files.
+        // Until this chain has a snapshot, keep the files that the previous restorable states need.
         let files_since_ms = match self.scope.progress.borrow().restorable_index() {
             Some(_) => self
                 .chain
@@ -168,7 +168,7 @@ impl<'a> Archiver<'a> {
             None => self.chain.header.files_since_ms,
         };
         let began = Instant::now();
-        // The log is not read during the upload, so it counts as lag even without a write.
+        // Writes that arrive during the upload are not seen, so count the upload as lag even if none is pending.
         self.scope
             .update(|it| it.oldest_write = it.oldest_write.or(Some(began)));
         let archive = survey.target.archive(&survey.cluster_id);
@@ -182,7 +182,7 @@ impl<'a> Archiver<'a> {
         Ok(())
     }
 
-    /// Reads the log until a piece is due. Returns false at a gap.
+    /// Reads the log until a piece is due. Returns false if the next entry was purged.
     async fn wait_until_due(&mut self) -> Result<bool, BackupError> {
         let consensus = self.backup.node.consensus();
         // The next leader's log must still reach back to the newest piece.
@@ -206,7 +206,7 @@ impl<'a> Archiver<'a> {
             let is_urgent = self.chain.urgency > Urgency::Idle
                 || has_failed
                 || snapshot.is_some_and(|it| it.index > self.chain.archived_index);
-            // Garbage collection waits for the promise in the next piece.
+            // Garbage collection advances only with each piece's `files_since_ms`, so idle pieces are needed too.
             let period = match self.backup.settings().file_retention {
                 _ if is_urgent => PERIOD,
                 Some(retention) => (retention / 10).clamp(PERIOD, IDLE_PERIOD),
@@ -230,7 +230,7 @@ impl<'a> Archiver<'a> {
     }
 }
 
-/// A chain that begins at the present index.
+/// Starts a chain at the current applied index.
 fn new_chain(backup: &Backup, files_since_ms: u64) -> Chain {
     let node = &backup.node;
     let cluster_id = node.consensus().cluster_id();

@@ -1,6 +1,6 @@
-//! Makes a target the cluster's: writes a record there, then commits the record's number.
+//! Claims a target for this cluster: writes a record to the target, then commits the record's target ID.
 //!
-//! If the leader fails in between, the next one writes another record, and the first does no harm.
+//! If the leader fails between the two steps, the next leader writes another record. The first one is harmless.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -42,8 +42,8 @@ impl Backup {
         }
     }
 
-    /// Records the surveyed target if the cluster has none, and otherwise a change of its URL or key. Returns whether
-    /// the target has changed, so that the survey is outdated.
+    /// Claims the surveyed target if the cluster has none, and otherwise records any change of its URL or key. Returns
+    /// true if the survey is now outdated.
     pub(super) async fn update_destination(
         &self,
         scope: &Scope,
@@ -71,7 +71,7 @@ impl Backup {
         Ok(false)
     }
 
-    /// Returns the other clusters at the target that this one now replaces.
+    /// Claims `target`, and returns the IDs of the clusters there that this cluster now replaces.
     async fn claim(
         &self,
         scope: &Scope,
@@ -94,7 +94,7 @@ impl Backup {
                 replaced.push(other.id.clone());
             }
         }
-        // Timestamps never go back, also under another leader.
+        // A timestamp makes a unique ID, because timestamps increase across leaders.
         let previous = self.recorded().map_or(0, |it| it.target_id);
         let target_id = scope.epoch.clock.stamp().0.max(previous + 1);
         let name = RecordName {
@@ -109,7 +109,7 @@ impl Backup {
     }
 
     /// Claims the configured target instead of the recorded one.
-    async fn claim_anew(
+    async fn claim_configured(
         &self,
         scope: &Scope,
         keys: Encryption,
@@ -122,14 +122,14 @@ impl Backup {
         let replaced = self.claim(scope, &target, &catalog, replaces).await?;
         drop(claiming);
         let request = scope.request_survey();
-        // So that the alarms are current when the operator looks at them.
+        // Wait for a new survey, so that the alarms are up to date when the operator checks them.
         let surveyed = scope.wait_for(|it| (it.surveyed_request >= request).then_some(()));
         let _slow = tokio::time::timeout(SURVEY_WAIT, surveyed).await;
         Ok(replaced)
     }
 
-    /// Moves the backup to the configured target if that has another URL than the recorded one, and is not the same
-    /// place. The caller has checked that all members have this URL, so the change is intended.
+    /// Moves the backup to the configured target if its URL has changed and points to a different location. The caller
+    /// must have checked that all members have the new URL, which shows that the change is intended.
     ///
     /// # Errors
     /// The new target cannot be written, or the key is not the cluster's.
@@ -141,10 +141,11 @@ impl Backup {
         if url.is_empty() || url == recorded.url || scope.progress.borrow().survey.is_some() {
             return Ok(());
         }
-        let keys = self.fitting_keys()?;
+        let keys = self.matching_keys()?;
         match self.check_target().await {
             Err(BackupError::Mismatch(_)) => {
-                self.claim_anew(&scope, keys, Replaces::Ancestors).await?
+                self.claim_configured(&scope, keys, Replaces::Ancestors)
+                    .await?
             }
             same_place_or_unknown => return same_place_or_unknown,
         };
@@ -152,11 +153,11 @@ impl Backup {
         Ok(scope.epoch.record_action("backup", what).await?)
     }
 
-    /// Makes this replica's target and key the cluster's, on an operator's order. The cluster replaces all others there.
-    /// If this replica has no target, the cluster has no backup from now on.
+    /// Makes this replica's target and key the cluster's, at an operator's request. The cluster replaces all other
+    /// clusters at that target. If this replica has no target, the cluster stops making backups.
     ///
     /// # Errors
-    /// This replica does not lead, the cluster is a drill or not fully upgraded, or the target cannot be written.
+    /// This replica is not the leader, the cluster is a drill or not fully upgraded, or the target cannot be written.
     pub async fn adopt_target(&self) -> Result<AdoptBackupTargetResponse, ApiError> {
         let rejected = |why: String| ApiError::Rejected(RejectReason::IllegalState, why);
         if !self.node.is_leading() {
@@ -179,7 +180,10 @@ impl Backup {
             scope.propose(Update::Destination(none)).await?;
             return Ok(AdoptBackupTargetResponse::default());
         }
-        let adopting = async { self.claim_anew(&scope, self.keys()?, Replaces::All).await };
+        let adopting = async {
+            self.claim_configured(&scope, self.keys()?, Replaces::All)
+                .await
+        };
         let replaced_cluster_ids = adopting.await.map_err(|error| match error {
             BackupError::Replica(error) => error,
             other => rejected(other.to_string()),

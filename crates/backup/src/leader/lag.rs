@@ -1,4 +1,4 @@
-//! Commits since when the backup lags. A leader that cannot reach the target has no other way to learn that.
+//! Commits the time at which the backup fell behind, so that a new leader knows the lag even if the target is down.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use super::Scope;
 use crate::subsystem::Backup;
 
 const INTERVAL: Duration = Duration::from_secs(1);
-/// A shorter lag is normal, and costs no log entry.
+/// A lag up to this value is normal, and is not written to the log.
 const NORMAL_LAG_MS: u64 = 5000;
 
 pub(super) async fn run(backup: &Backup, scope: &Scope) -> Infallible {
@@ -34,7 +34,7 @@ pub(super) async fn run(backup: &Backup, scope: &Scope) -> Infallible {
             true => backup.node.clocks_ms().saturating_sub(lag_ms),
             false => 0,
         };
-        // A slow target moves the time forward with every piece, so only a large change is recorded.
+        // With a slow target, `since_ms` advances with every piece, so record only large changes.
         let tolerance_ms = if is_behind {
             NORMAL_LAG_MS.max(lag_ms / 2)
         } else {

@@ -11,32 +11,32 @@ use crate::survey::Survey;
 /// What the leader's loops know about the backup.
 #[derive(Debug, Default)]
 pub(crate) struct Progress {
-    /// The last listing; `None` before the first, and while this leader must not write to the target.
+    /// The last listing. `None` before the first one, and while this leader must not write to the target.
     pub survey: Option<Arc<Survey>>,
-    /// The last request for a survey that it reflects.
+    /// The number of the last survey request that `survey` satisfies.
     pub surveyed_request: u64,
-    /// The latest state that the catalog of that listing restores, and when the cluster had it.
+    /// The log index and time of the latest restorable state in `survey`.
     pub listed: Option<(u64, Instant)>,
-    /// The newest snapshot in it.
+    /// The newest snapshot in `survey`.
     pub snapshot: Option<Position>,
-    /// The listing must reach this index. The pieces after it were written later, and continue each other. `None` until
-    /// the archiver has found its chain.
+    /// The archiver has written a contiguous chain after this index, so the backup is restorable if `listed` reaches
+    /// it. `None` until the archiver has a chain.
     pub continuous_from: Option<u64>,
-    /// The last index of that chain.
+    /// The last index in the archiver's chain.
     pub archived_index: u64,
     /// The backup needs a snapshot at this index or later.
     pub snapshot_from: u64,
-    /// When the oldest write was proposed that is not archived yet.
+    /// When the oldest unarchived write was proposed.
     pub oldest_write: Option<Instant>,
-    /// Since when writes may be missing, while there is a [`problem`](Self::problem).
+    /// While there is a [`problem`](Self::problem), writes after this time may be missing from the backup.
     unrestorable_since: Option<Instant>,
-    /// The archive promises the files of all states from this time on; 0 until that is known.
+    /// The archive promises that the object store keeps the files of all states since this time. 0 until known.
     pub files_since_ms: u64,
     /// Why the last attempt of each loop failed.
     pub survey_error: Option<String>,
     pub archive_error: Option<String>,
     pub snapshot_error: Option<String>,
-    /// Why a restore does not choose this cluster.
+    /// Why a restore would not choose this cluster by default.
     pub foreign: Option<String>,
     /// Why no replica could run the test restore that is due.
     pub declined: Option<String>,
@@ -70,14 +70,14 @@ impl Progress {
         self.unrestorable_since = self.problem().and(since);
     }
 
-    /// Whether no snapshot leads to the chain of pieces.
+    /// Whether the archiver's chain cannot be restored until a new snapshot is saved.
     pub fn needs_snapshot(&self) -> bool {
         self.continuous_from.is_some()
             && (self.listed.map(|(index, _)| index) < self.continuous_from
                 || self.snapshot.map(|it| it.index) < Some(self.snapshot_from))
     }
 
-    /// The index that a restore reaches; `None` if it may fail.
+    /// The log index that a restore would reach, or `None` if a restore may fail.
     pub fn restorable_index(&self) -> Option<u64> {
         let (listed, _) = self.continuous_from.and(self.listed)?;
         (!self.needs_snapshot()).then(|| listed.max(self.archived_index))
@@ -89,7 +89,7 @@ impl Progress {
         since.map_or(Duration::ZERO, |since| since.elapsed())
     }
 
-    /// Why the backup is not known to have every archived write, or does not get new ones.
+    /// Why the backup may be incomplete, or is not receiving new writes.
     pub fn problem(&self) -> Option<&str> {
         let waiting = match self.continuous_from {
             None => Some("the target has not been listed yet"),

@@ -18,7 +18,7 @@ use crate::subsystem::Backup;
 use crate::survey::Survey;
 use crate::target::SnapshotName;
 
-/// The pause after a failure doubles from the first to the second, but stays below the schedule's interval.
+/// The pause after a failure doubles from this value up to [`RETRY_MAX`], and never exceeds the snapshot interval.
 const RETRY_MIN: Duration = Duration::from_secs(1);
 const RETRY_MAX: Duration = Duration::from_secs(60);
 
@@ -29,7 +29,7 @@ pub(super) async fn run(backup: &Backup, scope: &Scope) -> Infallible {
     let mut settings = backup.settings.subscribe();
     let (mut pause, mut request, mut saved) = (RETRY_MIN, 0, None);
     loop {
-        // Until the archiver has found its chain, the files may be those of another cluster with the same ID.
+        // Wait for the archiver's chain: until then, the files may belong to another cluster with the same ID.
         let (survey, needs_snapshot) = scope
             .wait_for(|it| {
                 let is_current = it.surveyed_request >= request && it.continuous_from.is_some();
@@ -44,7 +44,7 @@ pub(super) async fn run(backup: &Backup, scope: &Scope) -> Infallible {
             settings.borrow_and_update().snapshot.keep,
             backup.node.clocks_ms(),
         );
-        // This comes first, because the target may be full.
+        // Delete before saving, because the target may be full.
         let old = outdated(snapshots, interval, keep, now_ms);
         if !old.is_empty() {
             match delete(&survey, old, &snapshots[old.len()]).await {
@@ -95,7 +95,7 @@ pub(super) async fn run(backup: &Backup, scope: &Scope) -> Infallible {
 }
 
 async fn save(backup: &Backup, scope: &Scope) -> Result<SnapshotName, BackupError> {
-    // A corrupt table would be copied as it is, and in time such snapshots would replace the sound ones.
+    // A corrupt table would be copied unnoticed, and corrupt snapshots would eventually replace all valid ones.
     let scrubbed = backup.node.consensus().store().scrub_in_background().await;
     scrubbed
         .map_err(|error| ApiError::Internal(format!("the state failed verification: {error}")))?;
@@ -108,7 +108,7 @@ async fn save(backup: &Backup, scope: &Scope) -> Result<SnapshotName, BackupErro
         created_ms,
         index: export.applied.index().unwrap_or(0),
     };
-    // Such files may take the space that the new snapshot needs.
+    // Unfinished files may occupy disk space that the new snapshot needs.
     survey
         .target
         .delete_unfinished(&name.cluster_id, created_ms)

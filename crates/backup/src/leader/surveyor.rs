@@ -1,4 +1,4 @@
-//! Lists the target every minute, and whenever another loop or a change of the key or the state asks for it.
+//! Lists the target every minute, when another loop requests it, and when the key or the relevant state changes.
 
 use std::collections::BTreeSet;
 use std::convert::Infallible;
@@ -17,10 +17,10 @@ use crate::survey::{Continuation, Survey};
 use crate::target::Target;
 
 const INTERVAL: Duration = Duration::from_secs(60);
-/// The pause after a failure doubles from the first to the second.
+/// The pause after a failure doubles from this value up to [`RETRY_MAX`].
 const RETRY_MIN: Duration = Duration::from_secs(1);
 const RETRY_MAX: Duration = Duration::from_secs(4);
-/// Time between two looks at the key file and the state.
+/// How often the key file and the state are checked for changes.
 const POLL: Duration = Duration::from_secs(1);
 
 /// What a survey depends on, besides the target.
@@ -62,7 +62,7 @@ pub(super) async fn run(backup: &Backup, scope: &Scope) -> Infallible {
             _ = timeout(pause, changed) => {}
         }
     }
-    // An operator has ended the backup.
+    // An operator has disabled the backup.
     std::future::pending().await
 }
 
@@ -73,7 +73,7 @@ fn report(scope: &Scope, error: &BackupError) {
     }
     scope.update(|progress| {
         progress.survey_error = Some(error.to_string());
-        // An unreachable target may still take pieces, but a wrong one must get none.
+        // Keep uploading if only the listing failed, but never write to the wrong target.
         if matches!(error, BackupError::Mismatch(_)) {
             (progress.survey, progress.continuous_from, progress.foreign) = (None, None, None);
         }
@@ -81,7 +81,7 @@ fn report(scope: &Scope, error: &BackupError) {
 }
 
 async fn round(backup: &Backup, scope: &Scope, request: u64) -> Result<(), BackupError> {
-    // Everything up to here was written before the listing begins.
+    // Entries up to this index were uploaded before the listing starts, so the listing must contain them.
     let archived = {
         let progress = scope.progress.borrow();
         progress.continuous_from.map(|_| progress.archived_index)
@@ -135,7 +135,7 @@ async fn checked_survey(
             false => backup.survey().await?,
         };
         if let Continuation::Unknown(place) = &survey.continuation {
-            // Unless this leader is deposed, and the entries are its successor's.
+            // If this leader was deposed, the unknown entries may be its successor's, so confirm leadership first.
             scope.epoch.confirm().await?;
             return Err(BackupError::Mismatch(format!(
                 "{place} has log entries that this cluster does not have: another cluster uses or used the same ID, or \

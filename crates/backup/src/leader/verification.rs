@@ -9,13 +9,12 @@ use quorate_runtime::millis;
 
 use crate::subsystem::Backup;
 
-/// The longest wait for a cluster's first test, and for the next one after a failure.
-const SOON: Duration = Duration::from_secs(600);
-/// The longest recorded problem.
+/// The longest delay before a cluster's first test restore, and before a retry after a failure.
+const SHORT_INTERVAL: Duration = Duration::from_secs(600);
 const PROBLEM_CHARS_MAX: usize = 1000;
 
 impl Backup {
-    /// If a test restore is due: the log index that it must reach.
+    /// The log index that a test restore must reach, if one is due.
     pub fn verification_due(&self) -> Option<u64> {
         let (scope, settings) = (self.active_scope()?, self.settings());
         self.recorded().filter(|_| settings.snapshot.verify)?;
@@ -24,9 +23,9 @@ impl Backup {
         // A time in the future comes from a wrong clock.
         let age_ms = |last: BackupVerification| self.node.clocks_ms().abs_diff(last.at_ms);
         let is_due = match (row.failed, row.verified) {
-            (Some(failed), _) => age_ms(failed) >= millis(interval.min(SOON)),
+            (Some(failed), _) => age_ms(failed) >= millis(interval.min(SHORT_INTERVAL)),
             (None, Some(verified)) => age_ms(verified) >= millis(interval),
-            (None, None) => scope.began.elapsed() >= interval.min(SOON),
+            (None, None) => scope.began.elapsed() >= interval.min(SHORT_INTERVAL),
         };
         let progress = scope.progress.borrow();
         let has_snapshot = progress
@@ -40,7 +39,7 @@ impl Backup {
     /// Records the log index that a replica's test restore reached, or why it failed.
     ///
     /// # Errors
-    /// This replica no longer leads.
+    /// This replica is no longer the leader.
     pub async fn record_verification(
         &self,
         replica: MemberId,
@@ -61,7 +60,7 @@ impl Backup {
         scope.propose(Update::Verification(verification)).await
     }
 
-    /// Notes why no replica could run the test restore.
+    /// Records why no replica could run the test restore.
     pub fn note_verification_declined(&self, why: String) {
         if let Some(scope) = self.active_scope() {
             scope.update(|it| it.declined = Some(why));

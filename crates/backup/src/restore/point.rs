@@ -1,4 +1,4 @@
-//! Finds the state at a target that a restore's options mean.
+//! Resolves the options of a restore to a state at the target.
 
 use quorate_raft_store::{LogId, LogPiece};
 
@@ -10,23 +10,23 @@ use crate::chain::entry_ms;
 use crate::error::BackupError;
 use crate::target::{Archive, PieceName, Target};
 
-/// Most states that are offered for an ambiguous time, of each kind.
+/// The maximum number of choices of each kind that are offered for an ambiguous time.
 const CHOICES_MAX: usize = 4;
 
-/// A state at a backup target, and the files that lead to it.
+/// A state at a backup target, and the files needed to restore it.
 #[derive(Clone, Debug)]
 pub struct RestorePoint {
     pub(super) target: Target,
     pub(super) window: Window,
-    /// The end of the window before.
+    /// The end of the previous window.
     pub(super) before: Option<Position>,
-    /// Which state it is.
+    /// The identity of the state.
     pub source: RestoreSource,
-    /// The latest restorable state of that cluster at the target.
+    /// The latest restorable state of the same cluster.
     pub latest: Position,
 }
 
-/// A corrupt piece ends what can be restored at `latest`; an error of the store says nothing about that.
+/// Converts an error from reading a piece. If the piece is missing or corrupt, offers `latest` as an alternative.
 pub(super) fn ends_at(
     error: BackupError,
     cluster_id: &str,
@@ -138,7 +138,7 @@ impl Reader<'_> {
         read.map_err(|error| ends_at(error, &self.cluster.id, latest))
     }
 
-    /// The index before the first entry of a piece that was proposed after `ms`.
+    /// The index of the entry just before the piece's first entry that was proposed after `ms`.
     async fn index_at(
         &self,
         window: &Window,
@@ -156,8 +156,8 @@ impl Reader<'_> {
         Ok(index.max(window.from.index))
     }
 
-    /// The time of the state at an index. It must not depend on how the index was chosen: it is part of the new
-    /// cluster's ID.
+    /// The time of the state at `index`. The result is part of the new cluster's ID, so it must not depend on whether
+    /// the state was selected by time or by index.
     async fn time_of(&self, window: &Window, index: u64) -> Result<u64, BackupRestoreError> {
         let at = window.pieces.iter().position(|piece| piece.last >= index);
         let snapshot = window.snapshots.iter().find(|it| it.index == index);

@@ -13,19 +13,19 @@ use crate::catalog::{Choice, Position, Unrestorable};
 use crate::error::BackupError;
 use crate::target::{PieceName, SnapshotName};
 
-/// Pieces that are fetched ahead. Most are small, so latency decides how fast they come.
+/// How many pieces are prefetched. Most pieces are small, so latency limits the download rate.
 const PIECES_AHEAD: usize = 16;
-/// The same for a test restore, whose memory matters more than its speed.
+/// How many pieces a test restore prefetches. Its memory use matters more than its speed.
 const SCRATCH_PIECES_AHEAD: usize = 2;
 
 /// What a restore is doing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RestoreStep {
-    /// It reads a snapshot, counted in bytes.
+    /// Reading a snapshot. Progress is counted in bytes.
     Snapshot,
-    /// It replays the log, counted in entries.
+    /// Replaying the log. Progress is counted in entries.
     Replay,
-    /// A verification reads the restored records, whose total is unknown.
+    /// Reading the restored records to verify them. The total is unknown.
     Read,
 }
 
@@ -43,15 +43,15 @@ pub struct Replayed {
 }
 
 impl RestorePoint {
-    /// Restores a member. `each` gets the step, how much of it is done, and its total.
+    /// Restores a member. `on_progress` receives the current step, the amount done, and the total.
     ///
     /// # Errors
-    /// No snapshot is sound, a piece is not, or the destination cannot be used. The destination is then left as it was.
+    /// There is no valid snapshot, a piece is invalid, or the destination is unusable. The destination is unchanged.
     pub async fn restore(
         &self,
         plan: &RestorePlan,
         destination: Destination<'_>,
-        mut each: impl FnMut(RestoreStep, u64, u64),
+        mut on_progress: impl FnMut(RestoreStep, u64, u64),
     ) -> Result<Replayed, BackupRestoreError> {
         let ahead = match destination {
             Destination::Scratch(_) => SCRATCH_PIECES_AHEAD,
@@ -61,7 +61,10 @@ impl RestorePoint {
         let snapshots = self.window.snapshots.iter().rev();
         for snapshot in snapshots.filter(|it| it.index <= self.source.position.index) {
             let mut restoring = Restoring::begin(plan, destination)?;
-            match self.load(snapshot, &mut restoring.member, &mut each).await {
+            match self
+                .load(snapshot, &mut restoring.member, &mut on_progress)
+                .await
+            {
                 Ok(()) => {}
                 Err(error) if error.is_bad_snapshot() => {
                     skipped.push(with_causes(&error));
@@ -70,7 +73,12 @@ impl RestorePoint {
                 Err(error) => return Err(error.into()),
             }
             let compared = self
-                .replay(snapshot.into(), ahead, &mut restoring.member, &mut each)
+                .replay(
+                    snapshot.into(),
+                    ahead,
+                    &mut restoring.member,
+                    &mut on_progress,
+                )
                 .await?;
             return Ok(Replayed {
                 snapshot: snapshot.clone(),
@@ -93,11 +101,11 @@ impl RestorePoint {
         &self,
         snapshot: &SnapshotName,
         member: &mut Restore<MetaMachine>,
-        each: &mut impl FnMut(RestoreStep, u64, u64),
+        on_progress: &mut impl FnMut(RestoreStep, u64, u64),
     ) -> Result<(), BackupError> {
         let file = self.target.snapshot(snapshot);
         file.read_all(
-            |done, total| each(RestoreStep::Snapshot, done, total),
+            |done, total| on_progress(RestoreStep::Snapshot, done, total),
             |frame| member.push(frame),
         )
         .await?;
@@ -114,13 +122,13 @@ impl RestorePoint {
         member.load().await.map_err(|source| file.rows(source))
     }
 
-    /// Returns the last state whose digest was compared.
+    /// Replays the archived log after `from`, and returns the last state whose digest was verified.
     async fn replay(
         &self,
         from: Position,
         ahead: usize,
         member: &mut Restore<MetaMachine>,
-        each: &mut impl FnMut(RestoreStep, u64, u64),
+        on_progress: &mut impl FnMut(RestoreStep, u64, u64),
     ) -> Result<Position, BackupRestoreError> {
         let cluster_id = &self.source.cluster_id;
         let archive = self.target.archive(cluster_id);
@@ -131,12 +139,11 @@ impl RestorePoint {
             .collect();
         let fetching = stream::iter(needed).map(|name| {
             let archive = archive.clone();
-            // Its own task continues while an earlier piece is applied.
+            // Spawn the download, so that it continues while an earlier piece is applied.
             let read = tokio::spawn(async move { archive.read(&name).await });
             async move { (name, read.await) }
         });
         let mut pieces = fetching.buffered(ahead);
-        // The last state that was reached, and the last one whose digest was compared.
         let (mut reached, mut verified) = (from, from);
         while let Some((name, read)) = pieces.next().await {
             let bad = |problem: String| BackupError::Piece {
@@ -175,7 +182,7 @@ impl RestorePoint {
                 }
                 verified = reached;
             }
-            each(
+            on_progress(
                 RestoreStep::Replay,
                 name.last.min(*wanted.end()) - from.index,
                 wanted.end() - from.index,

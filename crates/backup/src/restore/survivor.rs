@@ -1,7 +1,7 @@
 //! Restores from the data directory of a stopped replica, or from the archive if that is newer.
 //!
-//! The whole log counts, including entries that the replica does not know to be committed: a follower learns of a
-//! commit only after the client has its response.
+//! The whole log is restored, including entries that the replica does not know to be committed, because a follower may
+//! learn of a commit only after the client has received its response.
 
 use std::io;
 use std::sync::Arc;
@@ -23,7 +23,7 @@ use crate::target::Target;
 
 /// Bytes of entries that are replayed at a time.
 const REPLAY_BYTES: usize = 4 << 20;
-/// The last entries that are searched for a time. Only those that begin a term or change the members have none.
+/// How many entries to search backward for a timestamp. Only entries that start a term or change membership lack one.
 const UNTIMED_MAX: u64 = 64;
 
 /// A stopped replica's log and state.
@@ -33,7 +33,7 @@ pub struct Survivor {
     state: StateStore<MetaMachine>,
 }
 
-/// The newer of a replica's directory and its cluster's archive.
+/// The result of comparing a replica's data directory with its cluster's archive.
 #[derive(Clone, Debug)]
 pub struct Newest {
     /// The state to restore.
@@ -42,7 +42,7 @@ pub struct Newest {
     pub directory: Position,
     /// The latest restorable state of the archive, if there is one.
     pub archive: Option<Position>,
-    /// The last index of pieces that neither can restore, because files before them are missing.
+    /// The last archived index, if it is beyond `source` but cannot be restored because earlier files are missing.
     pub unreachable_index: Option<u64>,
     /// Set if the archive is newer.
     point: Option<RestorePoint>,
@@ -56,10 +56,10 @@ impl Newest {
 }
 
 impl Survivor {
-    /// Opens a directory as its replica would.
+    /// Opens the data directory of a stopped replica.
     ///
     /// # Errors
-    /// It belongs to no cluster, or its log or state is corrupt.
+    /// The directory belongs to no cluster, or its log or state is corrupt.
     pub fn open(directory: &DataDir) -> Result<Self, RestoreError> {
         let machine = Arc::new(MetaMachine::new());
         machine.checks().disable();
@@ -74,14 +74,14 @@ impl Survivor {
         })
     }
 
-    /// The members of its cluster.
+    /// The members of the replica's cluster.
     pub fn members(&self) -> Vec<(MemberId, Member)> {
         let applied = self.state.applied().membership;
         let members = applied.membership().nodes();
         members.map(|(id, member)| (*id, member.clone())).collect()
     }
 
-    /// The URL of its cluster's backup target, if the state records one.
+    /// The URL of the cluster's backup target, if the state records one.
     pub fn backup_url(&self) -> Option<String> {
         let state = self.state.machine().read();
         Some(
@@ -188,7 +188,7 @@ impl Survivor {
     /// Restores a member from the newest state.
     ///
     /// # Errors
-    /// That state cannot be read, or the destination cannot be used. The destination is then left as it was.
+    /// The state cannot be read, or the destination is unusable. The destination is unchanged.
     pub async fn restore(
         &self,
         newest: &Newest,

@@ -17,18 +17,19 @@ const REPORT_BYTES: usize = 256 << 10;
 pub struct Verification {
     /// The files that were used.
     pub replayed: Replayed,
-    /// All records of the restored state.
+    /// The hash of all records in the restored state.
     pub hash: StateHash,
 }
 
-/// Restores a state into an empty `directory`, which the caller deletes. `each` is as for [`RestorePoint::restore`].
+/// Test-restores a state into an empty `directory`, which the caller deletes. See [`RestorePoint::restore`] for
+/// `on_progress`.
 ///
 /// # Errors
 /// The restore fails, or its result cannot be opened and read.
 pub async fn verify(
     point: &RestorePoint,
     directory: &Path,
-    mut each: impl FnMut(RestoreStep, u64, u64),
+    mut on_progress: impl FnMut(RestoreStep, u64, u64),
 ) -> Result<Verification, BackupRestoreError> {
     let member = InitialMember {
         name: "verify".to_owned(),
@@ -37,7 +38,7 @@ pub async fn verify(
     };
     let plan = plan(&point.source, &[member], "verify", "", true)?;
     let replayed = point
-        .restore(&plan, Destination::Scratch(directory), &mut each)
+        .restore(&plan, Destination::Scratch(directory), &mut on_progress)
         .await?;
     let restored = Inspection::open(directory).map_err(RestoreError::from)?;
     let mut hasher = StateHasher::default();
@@ -47,7 +48,7 @@ pub async fn verify(
             hasher.row(key, value);
             (rows, bytes) = (rows + 1, bytes + key.len() + value.len());
             if bytes >= REPORT_BYTES {
-                each(RestoreStep::Read, rows, 0);
+                on_progress(RestoreStep::Read, rows, 0);
                 bytes = 0;
             }
             ControlFlow::Continue(())

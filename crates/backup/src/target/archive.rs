@@ -14,7 +14,7 @@ use crate::error::{BackupError, with_stall_timeout};
 
 /// The directory of all archives at a target.
 const DIRECTORY: &str = "log";
-/// Deletions at a time.
+/// The maximum number of concurrent deletions.
 const PARALLEL: usize = 16;
 
 impl Target {
@@ -25,7 +25,7 @@ impl Target {
         }
     }
 
-    /// Lists the pieces in a directory, each with its cluster. With `after`, only those whose names sort after it.
+    /// Lists the pieces in a directory with their cluster IDs, optionally only those whose names sort after `after`.
     fn pieces_in(
         &self,
         directory: &str,
@@ -59,12 +59,11 @@ impl Target {
         })
     }
 
-    /// The pieces of all clusters.
     pub(crate) async fn all_pieces(&self) -> Result<Vec<(String, PieceName)>, BackupError> {
         self.pieces_in(DIRECTORY, None).try_collect().await
     }
 
-    /// A cluster that has a piece here, if any has.
+    /// The ID of any cluster that has a piece at this target.
     pub(super) async fn any_archive(&self) -> Result<Option<String>, BackupError> {
         let first = self.pieces_in(DIRECTORY, None).boxed().try_next().await?;
         Ok(first.map(|(cluster_id, _)| cluster_id))
@@ -82,7 +81,7 @@ impl Target {
     }
 }
 
-/// A piece that is ready for its upload.
+/// A piece that is ready to upload.
 pub(crate) struct EncodedPiece {
     pub name: PieceName,
     pub file: Bytes,
@@ -149,7 +148,7 @@ impl Archive {
         self.target.put(&key, piece.file.clone()).await
     }
 
-    /// Reads a piece, and verifies that it is this cluster's, and the one that its name says.
+    /// Reads a piece, and verifies that it belongs to this cluster and matches its name.
     pub async fn read(&self, name: &PieceName) -> Result<LogPiece, BackupError> {
         let place = self.place(name);
         let bad = |problem: String| BackupError::Piece {

@@ -24,15 +24,14 @@ use super::local::{self, LocalFile};
 use crate::encryption::Encryption;
 use crate::error::{BackupError, with_stall_timeout};
 
-/// Parts of an upload in flight.
-const PARTS_UNDER_WAY: usize = 4;
+const PARTS_IN_FLIGHT: usize = 4;
 /// S3 accepts no smaller parts, except the last one. A smaller file is sent in one request.
 const PART_BYTES_MIN: u64 = 5 << 20;
-/// Half of what S3 accepts, because a snapshot's size is only estimated.
+/// Half of S3's limit on the number of parts, because a snapshot's size is only an estimate.
 const PARTS_MAX: u64 = 5000;
 /// The bytes at offset 16 of a bbolt file, such as an `etcdctl` snapshot.
 const BBOLT_MAGIC: [u8; 4] = 0xED0C_DAED_u32.to_le_bytes();
-/// Bytes read by one request. There are few of them, because a request's timeout covers its whole response.
+/// The size of one read request. It is small because a request's timeout covers the whole response.
 const READ_BYTES: u64 = 4 << 20;
 
 /// Where a snapshot is being written.
@@ -121,11 +120,11 @@ impl Writer {
     }
 }
 
-/// Sends a snapshot to another program, which messages call `place`, and returns its size in bytes; see
-/// [`SnapshotFile::write`].
+/// Writes a snapshot to `stream`, such as a pipe, and returns its size in bytes. `place` names the stream in messages.
+/// See [`SnapshotFile::write`] for `check`.
 ///
 /// # Errors
-/// As there, or the program reads nothing for two minutes. It may have received a part by then.
+/// `frames` or `check` fails, or the stream fails or stalls for two minutes. Part of the snapshot may have been sent.
 pub async fn send_snapshot(
     stream: impl AsyncWrite + Send + Unpin + 'static,
     place: &str,
@@ -142,18 +141,18 @@ pub async fn send_snapshot(
 pub struct SnapshotFile {
     pub(super) store: Arc<dyn ObjectStore>,
     pub(super) path: Path,
-    /// Its path, if it is a local file.
+    /// The path, if the file is local.
     pub(super) local: Option<PathBuf>,
     pub(super) place: String,
     pub(super) encryption: Encryption,
 }
 
 impl SnapshotFile {
-    /// The file at the URL of `config`: a path, `file:///path` or `s3://bucket/key`. If it is `to_write`, a missing
-    /// directory is created.
+    /// Opens the file at the URL in `config`: a path, `file:///path` or `s3://bucket/key`. With `to_write`, a missing
+    /// parent directory is created.
     ///
     /// # Errors
-    /// The URL names no file, or none that can be read.
+    /// The URL does not name a file, or the file to read does not exist.
     pub async fn open(
         config: &ObjectStoreConfig,
         encryption: Encryption,
@@ -204,12 +203,12 @@ impl SnapshotFile {
         &self.place
     }
 
-    /// Writes a snapshot of about `bytes_estimate`, and returns the size of the file in bytes. An older file of the same name stays until the new
-    /// one is complete. `check` gets each frame before it is written, and at the end `None`, to say whether the
-    /// snapshot is complete.
+    /// Writes a snapshot of about `bytes_estimate`, and returns the file size in bytes. An existing file is replaced
+    /// only once the new one is complete. `check` validates each frame before it is written, and is finally called with
+    /// `None` to check that the snapshot is complete.
     ///
     /// # Errors
-    /// The frames, `check` or the store fail. An older file is then left as it was.
+    /// `frames`, `check` or the store fails. An existing file is unchanged.
     pub async fn write(
         &self,
         bytes_estimate: u64,
@@ -224,7 +223,7 @@ impl SnapshotFile {
                 let part_bytes = (bytes_estimate / PARTS_MAX).max(PART_BYTES_MIN) as usize;
                 let upload =
                     BufWriter::with_capacity(self.store.clone(), self.path.clone(), part_bytes);
-                Writer::Store(Box::new(upload.with_max_concurrency(PARTS_UNDER_WAY)))
+                Writer::Store(Box::new(upload.with_max_concurrency(PARTS_IN_FLIGHT)))
             }
         };
         writer
@@ -232,7 +231,7 @@ impl SnapshotFile {
             .await
     }
 
-    /// The file as it is stored. Each error has a [`BackupError`] inside.
+    /// Streams the file without decrypting it. Each error wraps a [`BackupError`].
     fn chunks(&self, size: u64) -> BoxStream<'static, io::Result<Bytes>> {
         let file = self.clone();
         let chunks = stream::iter((0..size).step_by(READ_BYTES as usize)).then(move |begin| {
@@ -301,36 +300,38 @@ impl SnapshotFile {
             .and_then(|manifest| manifest.applied.log_id))
     }
 
-    /// Reads the whole file and verifies every checksum. After each frame, `each` gets the position and the size of the
-    /// file. Also returns the last frame, by which a later reader can tell that the file is still the same.
+    /// Reads the whole file and verifies every checksum. After each frame, `on_progress` receives the offset and the
+    /// file size. Also returns the last frame, which lets a later reader detect that the file has changed.
     ///
     /// # Errors
-    /// The file is missing, the store fails, or something does not check; the error says where.
+    /// The file is missing, the store fails, or a check fails. The error includes the offset of a corrupt frame.
     pub async fn verify(
         &self,
-        each: impl FnMut(u64, u64),
+        on_progress: impl FnMut(u64, u64),
     ) -> Result<(SnapshotSummary, Bytes), BackupError> {
         let mut verifier = SnapshotVerifier::default();
-        let last = self.read_all(each, |frame| verifier.push(frame)).await?;
+        let last = self
+            .read_all(on_progress, |frame| verifier.push(frame))
+            .await?;
         let summary = verifier.finish().map_err(|source| self.rows(source))?;
         Ok((summary, last))
     }
 
-    /// Like [`verify`](Self::verify), but also reads every row. They are unpacked into `directory`, which must be empty.
+    /// Like [`verify`](Self::verify), but also unpacks the snapshot into the empty `directory` and reads every row.
     ///
     /// # Errors
-    /// As above, or the directory cannot be used.
+    /// Verification fails, or the directory is unusable.
     pub async fn scan(
         &self,
         directory: &FilePath,
-        each: impl FnMut(u64, u64),
+        on_progress: impl FnMut(u64, u64),
     ) -> Result<(SnapshotSummary, StateHash), BackupError> {
         let scan = SnapshotScan::begin(directory).map_err(|source| BackupError::Scratch {
             directory: directory.to_owned(),
             source,
         });
         let mut scan = scan?;
-        self.read_all(each, |frame| scan.push(frame)).await?;
+        self.read_all(on_progress, |frame| scan.push(frame)).await?;
         let scanned = tokio::task::spawn_blocking(move || scan.finish()).await;
         let scanned = scanned.unwrap_or_else(|error| Err(io::Error::other(error)));
         scanned.map_err(|source| self.rows(source))
@@ -343,10 +344,10 @@ impl SnapshotFile {
         }
     }
 
-    /// Gives each frame to `take`, and returns the last one. `each` is called as in [`verify`](Self::verify).
+    /// Passes each frame to `take`, and returns the last frame. See [`verify`](Self::verify) for `on_progress`.
     pub(crate) async fn read_all(
         &self,
-        mut each: impl FnMut(u64, u64),
+        mut on_progress: impl FnMut(u64, u64),
         mut take: impl FnMut(&Bytes) -> io::Result<()>,
     ) -> Result<Bytes, BackupError> {
         let mut reader = self.read().await?;
@@ -354,13 +355,13 @@ impl SnapshotFile {
         while let Some(frame) = reader.next().await? {
             take(&frame).map_err(|source| reader.content(source))?;
             last = frame;
-            each(reader.end, reader.size);
+            on_progress(reader.end, reader.size);
         }
         Ok(last)
     }
 }
 
-/// An error of the store or of a key as it is, and any other as corruption at `offset`.
+/// Unwraps a store or key error. Any other error is reported as corruption at `offset`.
 fn read_failed(place: &str, offset: u64, error: io::Error) -> BackupError {
     error
         .downcast()
@@ -379,20 +380,17 @@ struct FrameReader {
     cutter: SnapshotCutter,
     /// Offset of the last returned frame.
     offset: u64,
-    /// Offset of its end.
+    /// Offset of the end of the last returned frame.
     end: u64,
 }
 
 impl FrameReader {
-    /// The next frame; `None` at the end of the file.
-    ///
-    /// # Errors
-    /// The file is not a snapshot, is truncated or comes from a newer release, or the store fails.
+    /// The next frame, or `None` at the end of the file.
     async fn next(&mut self) -> Result<Option<Bytes>, BackupError> {
         loop {
             let cut = self.cutter.next_frame();
             if let Some(frame) = cut.map_err(|source| self.content_at(self.end, source))? {
-                // In front of the first frame is the file's head.
+                // The first frame follows the file header.
                 self.offset = self.end.max(snapshot_file_head().len() as u64);
                 self.end = self.offset + frame.len() as u64;
                 return Ok(Some(frame));

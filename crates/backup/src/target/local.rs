@@ -13,7 +13,7 @@ use bytes::Bytes;
 use nix::fcntl::{PosixFadviseAdvice, posix_fadvise};
 use quorate_objects::path::is_half_written;
 
-/// A file that is being written. If it is dropped before it is complete, what was written is deleted.
+/// A file that is being written. Dropping it before it is finished deletes the partial file.
 #[derive(Debug)]
 pub(super) struct LocalFile {
     file: Arc<File>,
@@ -25,7 +25,7 @@ pub(super) struct LocalFile {
 }
 
 impl LocalFile {
-    /// Begins a file in a directory that exists.
+    /// Creates the unfinished file. The parent directory must exist.
     pub(super) async fn begin(path: PathBuf) -> object_store::Result<Self> {
         blocking(move || {
             let (file, staged) = stage(&path)?;
@@ -40,14 +40,13 @@ impl LocalFile {
         .await
     }
 
-    /// Appends a chunk.
     pub(super) async fn put(&mut self, chunk: Bytes) -> object_store::Result<()> {
         let (file, at) = (self.file.clone(), self.written);
         self.written += chunk.len() as u64;
         blocking(move || write_chunk(&file, at, &chunk)).await
     }
 
-    /// Gives the file its name, once all of it is on disk.
+    /// Syncs the file and renames it to its final name.
     pub(super) async fn finish(mut self) -> object_store::Result<()> {
         blocking(move || {
             self.file.sync_all()?;
@@ -62,7 +61,7 @@ impl LocalFile {
         .await
     }
 
-    /// Deletes what was written.
+    /// Deletes the partial file.
     pub(super) async fn abort(self) -> object_store::Result<()> {
         blocking(move || {
             drop(self);
@@ -116,7 +115,7 @@ pub(super) async fn delete_unfinished(
     .await
 }
 
-/// Creates a file under a free name. `object_store` does not list names of this form.
+/// Creates a temporary file with the first unused name `PATH#N`. `object_store` omits such names from listings.
 fn stage(path: &Path) -> io::Result<(File, PathBuf)> {
     let mut number = 1u32;
     loop {
@@ -148,8 +147,8 @@ async fn blocking<T: Send + 'static>(
 
 fn write_chunk(file: &File, at: u64, chunk: &[u8]) -> io::Result<()> {
     file.write_all_at(chunk, at)?;
-    // On this advice, Linux begins to write the range to disk and does not wait for it. That is only a hint:
-    // the sync at the end is what counts.
+    // `POSIX_FADV_DONTNEED` makes Linux start writeback of the range without waiting for it. It is only a hint:
+    // durability comes from the final fsync.
     let range = i64::try_from(at).ok().zip(i64::try_from(chunk.len()).ok());
     if let Some((begin, length)) = range {
         let _ = posix_fadvise(file, begin, length, PosixFadviseAdvice::POSIX_FADV_DONTNEED);

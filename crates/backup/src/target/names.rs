@@ -7,7 +7,7 @@ use quorate_raft_store::{Entry, PieceHeader};
 const PREFIX: &str = "quorate-";
 pub(super) const SNAPSHOT_SUFFIX: &str = ".snapshot";
 const RECORD_PREFIX: &str = "cluster-";
-/// Records have it too, so that a rule that copies or protects `*.snapshot` and `*.piece` covers the whole backup.
+/// Records use this suffix too, so that a rule that copies or protects `*.snapshot` and `*.piece` covers all files.
 const PIECE_SUFFIX: &str = ".piece";
 
 /// The name of a snapshot that a leader has saved. Names of one cluster sort by time.
@@ -15,9 +15,9 @@ const PIECE_SUFFIX: &str = ".piece";
 pub struct SnapshotName {
     /// The cluster that saved it.
     pub cluster_id: String,
-    /// When it was taken, in milliseconds since the Unix epoch.
+    /// When the snapshot was taken, in milliseconds since the Unix epoch.
     pub created_ms: u64,
-    /// Log index up to which it holds the state.
+    /// The index of the last log entry in the snapshot.
     pub index: u64,
 }
 
@@ -29,7 +29,7 @@ impl fmt::Display for SnapshotName {
 }
 
 impl SnapshotName {
-    /// `None` for the name of a manually saved snapshot.
+    /// Parses a file name. Returns `None` for any other name, such as that of a manually saved snapshot.
     pub fn parse(name: &str) -> Option<Self> {
         let rest = name.strip_prefix(PREFIX)?.strip_suffix(SNAPSHOT_SUFFIX)?;
         let (rest, index) = rest.rsplit_once('-')?;
@@ -46,15 +46,13 @@ impl SnapshotName {
 /// The name of a piece. Names sort by their last index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct PieceName {
-    /// Index of its last entry.
     pub last: u64,
-    /// Index of its first entry.
     pub first: u64,
-    /// Wall-clock time of its last entry, in milliseconds since the Unix epoch.
+    /// The wall-clock time of the last entry, in milliseconds since the Unix epoch.
     pub end_ms: u64,
-    /// The id of the piece before; 0 if this one begins a chain.
+    /// The ID of the previous piece, or 0 if this piece begins a chain.
     pub previous: u64,
-    /// The beginning of its checksum.
+    /// A prefix of the piece's checksum.
     pub id: u64,
 }
 
@@ -75,7 +73,6 @@ impl fmt::Display for PieceName {
 }
 
 impl PieceName {
-    /// `None`: it is not the name of a piece.
     pub fn parse(name: &str) -> Option<Self> {
         let mut parts = name.strip_suffix(PIECE_SUFFIX)?.split('-');
         let mut number = |radix| u64::from_str_radix(parts.next()?, radix).ok();
@@ -139,7 +136,7 @@ mod tests {
 
     use super::*;
 
-    /// A name parses to what it was made of, and no other text does.
+    /// Checks that a name round-trips, and that changing one byte never parses to the same name.
     fn check<T>(rng: &mut StdRng, name: T, parse: fn(&str) -> Option<T>)
     where
         T: fmt::Display + fmt::Debug + PartialEq,

@@ -16,10 +16,10 @@ const RECORD_BYTES_MAX: u64 = 1 << 20;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct ClusterRecord {
     format: u32,
-    /// The cluster and log index that it was restored from.
+    /// The cluster and log index that this cluster was restored from.
     pub restored_from: Option<(String, u64)>,
-    /// Its ancestors, and the clusters that an operator has declared replaced. Each has the last log index that it had
-    /// reached: one that has gone further is still running, and does not count as replaced.
+    /// The last known log index of each ancestor, and of each cluster that an operator declared replaced. A cluster
+    /// that has advanced beyond that index is still running, and does not count as replaced.
     pub replaces: BTreeMap<String, u64>,
 }
 
@@ -43,8 +43,8 @@ impl Target {
         self.put(&name.to_string(), json.into()).await
     }
 
-    /// Reads a record. One that is corrupt or has a newer format replaces nothing, so it can make a history ambiguous,
-    /// but never selects the wrong cluster.
+    /// Reads a record. A corrupt record, or one in a newer format, is treated as replacing no cluster. That can make
+    /// the history ambiguous, but never selects the wrong cluster.
     pub(crate) async fn read_record(
         &self,
         name: &RecordName,

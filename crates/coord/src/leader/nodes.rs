@@ -12,20 +12,20 @@ use tokio::time::Instant;
 /// A data node's lease, as this leader knows it.
 #[derive(Clone, Debug)]
 pub struct NodeLease {
-    /// When the last heartbeat came, or the epoch began, by the [clock of leases](LeaseClock).
+    /// The time of the last heartbeat, or else the start of the epoch, on the [`LeaseClock`].
     pub renewed: Instant,
-    /// Rows it holds in memory.
+    /// The number of rows that the node buffers in memory.
     pub buffered_rows: u64,
-    /// Bytes it holds in memory.
+    /// The number of bytes that the node buffers in memory.
     pub buffered_bytes: u64,
-    /// What keeps it from writing them out; empty when nothing does.
+    /// Why the node cannot flush its buffers. Empty if it can.
     pub problem: String,
-    /// How fast it works, if it tells.
+    /// The node's speed measurements, if it reports them.
     pub speeds: Option<Speeds>,
 }
 
 impl NodeLease {
-    /// A lease that begins now, of a node that has not reported anything yet.
+    /// Starts a lease for a node that has not reported anything yet.
     pub fn begin(clock: &LeaseClock) -> Self {
         Self {
             renewed: clock.now(),
@@ -37,18 +37,18 @@ impl NodeLease {
     }
 }
 
-/// How many builds each index node runs at a time, and when it was asked. `None`: it did not respond.
+/// When each index node was last queried, and how many concurrent builds it supports (`None` if it did not respond).
 #[derive(Debug, Default)]
 pub(crate) struct IndexSlots(pub(crate) Mutex<BTreeMap<DataNodeId, (Instant, Option<u32>)>>);
 
 impl IndexSlots {
-    /// `None`: not known.
+    /// The node's number of build slots, if known.
     pub fn of(&self, node: DataNodeId) -> Option<u32> {
         self.0.lock().get(&node)?.1
     }
 }
 
-/// The nodes in the topology. A data node of Quorate is in both lists, because it does the work of both.
+/// The nodes in the `GetMetrics` topology. A Quorate data node is in both lists, because it also builds indexes.
 #[derive(Debug, Default)]
 pub(crate) struct NodeInfos {
     pub(crate) data_nodes: Vec<Value>,

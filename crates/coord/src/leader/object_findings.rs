@@ -8,21 +8,20 @@ use quorate_admin::alarm::Alarm;
 use quorate_meta::{SegmentId, State};
 use quorate_rpc::proto::quorate::admin::DamagedSegment;
 
-/// Most damaged segments that a leader remembers.
+/// The maximum number of affected segments that the leader tracks.
 const DAMAGED_MAX: usize = 10_000;
 
-/// What this leader has found.
 #[derive(Debug, Default)]
 pub(crate) struct ObjectFindings {
     damaged: Mutex<BTreeMap<SegmentId, DamagedSegment>>,
-    /// Every segment was checked, and `damaged` had room for all findings.
+    /// Every segment was checked, and all findings fit into `damaged`.
     is_complete: AtomicBool,
-    /// The previous leader had found damage, and this one has not checked every segment yet.
+    /// The previous leader found missing or truncated files, and this leader has not checked every segment yet.
     is_inherited: AtomicBool,
 }
 
 impl ObjectFindings {
-    /// The findings of a new leader. The state has its predecessor's alarms, but not the damaged segments.
+    /// The initial findings of a new leader. The state records the previous leader's alarm, but not the segments.
     pub fn inherited(state: &State) -> Self {
         let mut alarms = state.noted_replicas().iter().flat_map(|note| &note.alarms);
         Self {
@@ -33,12 +32,12 @@ impl ObjectFindings {
         }
     }
 
-    /// Whether the damage that the previous leader found still has to be checked.
+    /// Whether the previous leader's findings still have to be rechecked.
     pub fn is_inherited(&self) -> bool {
         self.is_inherited.load(Ordering::Relaxed)
     }
 
-    /// What is wrong with a segment's files; empty if nothing is known.
+    /// What is wrong with a segment's files, or empty if no problem is known.
     pub fn problem(&self, segment: SegmentId) -> String {
         self.damaged
             .lock()
@@ -47,7 +46,7 @@ impl ObjectFindings {
             .unwrap_or_default()
     }
 
-    /// The damaged segments.
+    /// The segments with missing or truncated files.
     pub fn segments(&self) -> Vec<SegmentId> {
         self.damaged.lock().keys().copied().collect()
     }
@@ -88,8 +87,8 @@ impl ObjectFindings {
 
     /// Records that every segment has been checked.
     pub fn end_full_check(&self) {
-        let has_room = self.damaged.lock().len() < DAMAGED_MAX;
-        self.is_complete.store(has_room, Ordering::Relaxed);
+        let has_capacity = self.damaged.lock().len() < DAMAGED_MAX;
+        self.is_complete.store(has_capacity, Ordering::Relaxed);
         self.is_inherited.store(false, Ordering::Relaxed);
     }
 }

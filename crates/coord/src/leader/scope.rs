@@ -33,41 +33,41 @@ pub struct Scope {
     epoch: Arc<Epoch>,
     /// Rows promised to writers.
     pub grants: Grants,
-    /// Every grant of earlier leaders ends at or before this. Under a Milvus, [`RootClock::floor`] takes its place.
+    /// All grants of earlier leaders expire by this time. In Milvus mode, [`RootClock::floor`] is used instead.
     pub floor: Ts,
-    /// The clock by which the rows of a Milvus are stamped.
+    /// The clock that Milvus uses to timestamp rows.
     pub root_clock: RootClock,
     /// The clock by which all leases are measured.
     pub lease_clock: Arc<LeaseClock>,
     /// Data nodes' leases. They restart with each epoch.
     pub leases: Mutex<BTreeMap<DataNodeId, NodeLease>>,
-    /// Problems of orders to data nodes.
+    /// Failures of orders that were sent to data nodes.
     pub orders: OrderFailures,
-    /// Whether channels move.
+    /// Tracks whether channels are moving between data nodes.
     pub quiet: MoveMonitor,
     /// Whether there are too few data nodes.
     pub scarcity: ShortageMonitor,
     /// Whether data nodes or their object store are slow.
     pub speeds: SpeedMonitor,
-    /// When loops scan next.
+    /// Schedules the loops' next scans.
     pub looks: ScanSchedule,
-    /// Data nodes that cannot be called, and why.
+    /// The error for each unreachable data node.
     pub unreachable: Mutex<BTreeMap<DataNodeId, String>>,
-    /// What GetMetrics tells of the nodes.
+    /// The node information for `GetMetrics` responses.
     pub(crate) node_infos: SharedAnswer<Arc<NodeInfos>>,
     /// Channels with a time tick or a requested flush. They wake the loop that seals and flushes.
     pub ticked: TickedChannels,
-    /// One round of garbage collection at a time.
+    /// Serializes garbage collection rounds.
     pub gc_round: tokio::sync::Mutex<()>,
-    /// One scan for orphans at a time; it may take hours.
+    /// Serializes orphan scans, which may take hours.
     pub gc_scan: tokio::sync::Mutex<()>,
     /// Which cluster owns the object store, once that is known.
     pub(crate) owner: Mutex<Option<StoreOwnership>>,
     /// How long flushes take.
     pub flushes: Flushes,
-    /// One step of a move of a Milvus's metadata at a time.
+    /// Serializes the steps of a Milvus metadata migration.
     pub milvus_step: tokio::sync::Mutex<()>,
-    /// Whether such a move is under way; loops that would change the metadata wait for its end.
+    /// Whether a Milvus metadata migration is in progress. Loops that change the metadata pause meanwhile.
     pub moves_milvus: watch::Sender<bool>,
     /// How many builds each of Milvus's index nodes runs at a time.
     pub(crate) index_slots: IndexSlots,
@@ -80,7 +80,6 @@ pub struct Scope {
 }
 
 impl Scope {
-    /// A fresh scope for an epoch that has just begun.
     pub(crate) fn new(epoch: Arc<Epoch>, policy: &LeaderPolicy, consensus: Consensus) -> Self {
         let (nodes, scarcity, moves_milvus, object_findings) = {
             let state = consensus.store().machine().read();
@@ -127,7 +126,7 @@ impl Scope {
         }
     }
 
-    /// Tells the loops whether the metadata of a Milvus moves, as the state here says.
+    /// Notifies the loops if the local state shows that a Milvus metadata migration has started or finished.
     pub fn follow_milvus_move(&self) {
         let moves = self
             .consensus
@@ -135,10 +134,10 @@ impl Scope {
             .machine()
             .read_again()
             .is_milvus_moving();
-        self.moves_milvus.send_if_modified(|told| {
-            let is_news = *told != moves;
-            *told = moves;
-            is_news
+        self.moves_milvus.send_if_modified(|current| {
+            let changed = *current != moves;
+            *current = moves;
+            changed
         });
     }
 
@@ -147,7 +146,7 @@ impl Scope {
         self.has_live_nodes_within(self.node_lease)
     }
 
-    /// Whether [`live_nodes`](Self::live_nodes) has any. Usually the first data node settles that.
+    /// Whether [`live_nodes`](Self::live_nodes) is non-empty. Checking the first reachable node is usually enough.
     pub(crate) fn has_live_nodes_within(&self, lease: Duration) -> bool {
         let first = self.reachable_nodes(lease, 1);
         let takes_work = |id: &DataNodeId| {
@@ -157,8 +156,7 @@ impl Scope {
         first.iter().any(takes_work) || !self.live_nodes(lease).is_empty()
     }
 
-    /// Data nodes that can be given work: their lease, which lasts for `lease`, still runs, they can be called, and
-    /// they are not drained.
+    /// The data nodes that can accept work: they sent a heartbeat within `lease`, are reachable, and are not drained.
     pub fn live_nodes(&self, lease: Duration) -> Vec<DataNodeId> {
         let mut live = self.reachable_nodes(lease, usize::MAX);
         let state = self.consensus.store().machine().read_again();
@@ -166,7 +164,7 @@ impl Scope {
         live
     }
 
-    /// Up to `limit` data nodes whose lease still runs, and that can be called.
+    /// Up to `limit` reachable data nodes with a valid lease.
     fn reachable_nodes(&self, lease: Duration, limit: usize) -> Vec<DataNodeId> {
         let unreachable = self.unreachable.lock();
         let leases = self.leases.lock();

@@ -2,7 +2,7 @@
 
 use quorate_admin::alarm::Alarm;
 
-/// The problem of a replica whose object store is not the one with the cluster's files.
+/// The message for a replica that is configured with a different object store than the cluster uses.
 pub(crate) const ELSEWHERE: &str = "this replica's object store is not the cluster's: its marker is missing or different. \
     Configure the same location (quorate.objectStore.url) on all replicas and data nodes, and make sure that each can \
     reach it; if the files have moved to this location, run: quorate gc adopt";
@@ -10,20 +10,20 @@ pub(crate) const ELSEWHERE: &str = "this replica's object store is not the clust
 /// Which cluster owns the object store.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum StoreOwnership {
-    /// This cluster, with the number in its marker; 0: an earlier release wrote the marker.
+    /// This cluster owns the store. The value is the number in the marker, or 0 if an earlier release wrote it.
     Own(i64),
-    /// There is no marker, and there are objects that this cluster does not know.
+    /// The store has no marker, and contains objects that this cluster does not know.
     Nobody,
-    /// The cluster with this id.
+    /// The cluster with this ID owns the store.
     Other(String),
-    /// The cluster's files are in another store than the one this replica was given.
+    /// The cluster's files are not in the store that this replica is configured with.
     Elsewhere,
-    /// The store did not answer yet.
+    /// The store has not responded yet.
     Unknown,
 }
 
 impl StoreOwnership {
-    /// The alarm about the owner; none if all is well, or if each replica finds the problem by itself.
+    /// The ownership alarm, if any. `Elsewhere` raises none here, because each replica detects that problem itself.
     pub(crate) fn alarm(&self) -> Option<(Alarm, String)> {
         match self {
             StoreOwnership::Own(_) | StoreOwnership::Elsewhere | StoreOwnership::Unknown => None,
@@ -32,7 +32,7 @@ impl StoreOwnership {
         }
     }
 
-    /// Why garbage is kept because of the owner, and what to do; empty if none is.
+    /// Why ownership blocks garbage collection, and how to fix it. Empty if it does not.
     pub(crate) fn reason(&self) -> String {
         match self {
             StoreOwnership::Own(_) | StoreOwnership::Unknown => String::new(),
@@ -49,7 +49,7 @@ impl StoreOwnership {
         }
     }
 
-    /// Whether nothing at all may be deleted there.
+    /// Whether all deletions from the store are forbidden.
     pub(crate) fn forbids(&self) -> bool {
         matches!(self, StoreOwnership::Other(_) | StoreOwnership::Elsewhere)
     }

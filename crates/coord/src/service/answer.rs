@@ -11,34 +11,34 @@ use tokio::sync::SemaphorePermit;
 use crate::coordinator::Coordinator;
 use crate::error::{ApiError, Result};
 
-/// Largest page of a listing in bytes. It also fits into an answer over HTTP.
+/// The maximum size of a page in bytes, chosen so that a page also fits into an HTTP response.
 const PAGE_BYTES_MAX: usize = quorate_rpc::json::ANSWER_BYTES_MAX - 1024;
-/// Long answers that are made at a time. Each is in memory twice when it is encoded.
+/// The maximum number of large responses that are built concurrently. Encoding doubles the memory of each.
 pub const LONG_ANSWERS_MAX: usize = 2;
-/// How long a call waits until others have made their long answers.
-const TURN_TIMEOUT: Duration = Duration::from_secs(30);
-/// Rows handled at a time, which takes well below a millisecond.
+/// How long a request waits for a permit to build a large response.
+const PERMIT_TIMEOUT: Duration = Duration::from_secs(30);
+/// The number of rows that are processed without yielding. They take well under a millisecond.
 pub(super) const SLICE: usize = 500;
 
-/// What to do about a listing that is too long as a whole.
+/// The advice in the error for an unpaginated listing that is too large.
 pub(super) const IN_PAGES: &str = "set a limit to request it in pages";
 
 /// The messages of a listing: all of them, or a page.
 pub(super) struct Listing<M> {
     messages: Vec<M>,
-    room: ResponseBudget,
-    /// None: it comes as a whole.
+    budget: ResponseBudget,
+    /// The page size, or `None` for an unpaginated listing.
     limit: Option<usize>,
     more: bool,
 }
 
 impl<M: Message> Listing<M> {
-    /// A page of `limit` messages, or with 0 all of them. `advice` is for a whole that is too long.
+    /// Starts a page of `limit` messages, or an unpaginated listing if `limit` is 0. `advice` ends the size error.
     pub(super) fn new(limit: u32, advice: &'static str) -> Self {
         let limit = (limit > 0).then_some(limit as usize);
         Self {
             messages: Vec::new(),
-            room: match limit {
+            budget: match limit {
                 Some(_) => ResponseBudget::new(PAGE_BYTES_MAX, ""),
                 None => ResponseBudget::of_whole(advice),
             },
@@ -47,8 +47,7 @@ impl<M: Message> Listing<M> {
         }
     }
 
-    /// Takes the rows of the page from those that were asked for, and one more, which shows that the page is not the
-    /// last.
+    /// Collects the rows for the page, plus one more that reveals whether another page follows.
     pub(super) fn choose<T>(&self, rows: impl Iterator<Item = T>) -> Vec<T> {
         match self.limit {
             Some(limit) => rows.take(limit.saturating_add(1)).collect(),
@@ -56,20 +55,17 @@ impl<M: Message> Listing<M> {
         }
     }
 
-    /// Whether the page is full, although there is another row.
+    /// Whether the page is full. Call it only when another row exists, because a full page then sets `more`.
     pub(super) fn is_full(&mut self) -> bool {
         self.more |= Some(self.messages.len()) == self.limit;
         self.more
     }
 
-    /// Adds the message of the next row. When it does not fit any more, the next page begins with it.
-    ///
-    /// # Errors
-    /// The whole gets too long.
+    /// Adds a message. If it does not fit, a page ends before it, and an unpaginated listing fails.
     pub(super) fn add(&mut self, message: M) -> Result<()> {
         match self.limit {
-            None => self.room.take(&message)?,
-            Some(_) if !self.room.fits(&message) => {
+            None => self.budget.take(&message)?,
+            Some(_) if !self.budget.fits(&message) => {
                 self.more = true;
                 return Ok(());
             }
@@ -86,10 +82,7 @@ impl<M: Message> Listing<M> {
 }
 
 impl Coordinator {
-    /// Waits for a permit to make a long answer. An answer from few rows needs none.
-    ///
-    /// # Errors
-    /// Others take too long to make theirs.
+    /// Waits for a permit to build a large response, or fails with `Overloaded`. Small responses need no permit.
     pub(super) async fn long_answer_permit(
         &self,
         rows: usize,
@@ -97,34 +90,31 @@ impl Coordinator {
         if rows <= SLICE {
             return Ok(None);
         }
-        match tokio::time::timeout(TURN_TIMEOUT, self.long_answers.acquire()).await {
-            Ok(Ok(turn)) => Ok(Some(turn)),
+        match tokio::time::timeout(PERMIT_TIMEOUT, self.long_answers.acquire()).await {
+            Ok(Ok(permit)) => Ok(Some(permit)),
             Ok(Err(_)) | Err(_) => Err(ApiError::Overloaded(format!(
                 "the limit of {LONG_ANSWERS_MAX} concurrent large responses is reached"
             ))),
         }
     }
 
-    /// Ids of all segments of a collection, dropped ones included.
+    /// The IDs of all segments of a collection, including dropped ones.
     pub(super) fn segments_of(&self, collection: CollectionId) -> Vec<SegmentId> {
         let before_all = SegmentId(i64::MIN);
         let state = self.state();
         state.segment_ids_of(collection, before_all).collect()
     }
 
-    /// Calls `look` for a long list in slices. Each slice sees the state as it is then. Between two slices,
-    /// others can use the state and the thread.
-    ///
-    /// # Errors
-    /// The first error of `look`.
+    /// Calls `visit` for each slice of `items`, and stops at the first error. The state lock and the thread are
+    /// released between slices, so each slice may see a newer state.
     pub(crate) async fn in_slices<T>(
         &self,
         items: &[T],
-        mut look: impl FnMut(&State, &[T]) -> Result<()>,
+        mut visit: impl FnMut(&State, &[T]) -> Result<()>,
     ) -> Result<()> {
         let mut slices = items.chunks(SLICE);
         while let Some(slice) = slices.next() {
-            look(&self.state(), slice)?;
+            visit(&self.state(), slice)?;
             if slices.len() > 0 {
                 tokio::task::yield_now().await;
             }
@@ -132,10 +122,7 @@ impl Coordinator {
         Ok(())
     }
 
-    /// A listing with a message for each row, made in slices.
-    ///
-    /// # Errors
-    /// The first error of `make`, or the whole gets too long.
+    /// Fills `listing` with a message for each row, yielding between slices.
     pub(super) async fn list_each<T, M: Message>(
         &self,
         rows: &[T],
@@ -155,21 +142,18 @@ impl Coordinator {
         Ok(listing.end())
     }
 
-    /// A message for each item, in their order, made in slices.
-    ///
-    /// # Errors
-    /// The first error of `make`, or the answer gets too long.
+    /// Builds a message for each item in order, yielding between slices. Fails if the messages exceed `budget`.
     pub(super) async fn answer_each<T, M: Message>(
         &self,
         items: &[T],
-        room: &mut ResponseBudget,
+        budget: &mut ResponseBudget,
         make: impl Fn(&State, &T) -> Result<M>,
     ) -> Result<Vec<M>> {
         let mut messages = Vec::with_capacity(items.len());
         self.in_slices(items, |state, slice| {
             for item in slice {
                 let message = make(state, item)?;
-                room.take(&message)?;
+                budget.take(&message)?;
                 messages.push(message);
             }
             Ok(())
@@ -208,7 +192,7 @@ mod tests {
         assert_eq!(page(0, &[large, large, 1]), (3, false));
         assert_eq!(page(2, &[1, 1]), (2, false));
         assert_eq!(page(2, &[1, 1, 1, 1]), (2, true));
-        // The page ends where it gets too long, and skips nothing.
+        // The page ends at the first message that does not fit, even if a later one would.
         assert_eq!(page(3, &[large, large, 1]), (1, true));
         assert_eq!(page(3, &[2 * large, 1, 1]), (1, true));
     }

@@ -25,11 +25,11 @@ use crate::leader_notes::LeaderNotes;
 use crate::milvus::server_id;
 use crate::wire::{self};
 
-/// Segments in a page, unless the request says how many.
+/// The default number of segments in a page.
 const PAGE: usize = 10_000;
 const PAGE_MAX: usize = 100_000;
 
-/// Why a channel is not watched, or nothing on it is flushed; empty if no problem is known.
+/// Why a channel is not being watched or flushed, or empty if no problem is known.
 fn hindrance(notes: &LeaderNotes, row: &model::Channel) -> Result<String> {
     let [to_move, to_flush] =
         [NodeOrder::Move, NodeOrder::Flush].map(|order| order(row.name.to_string()));
@@ -40,10 +40,10 @@ fn hindrance(notes: &LeaderNotes, row: &model::Channel) -> Result<String> {
 }
 
 impl Coordinator {
-    /// Segments by id, a page at a time. Filters apply before the page is cut. A page that gets too long ends earlier.
+    /// Lists a page of segments in ID order. Filters apply before pagination, and a page ends early at its size limit.
     ///
     /// # Errors
-    /// Too many are named, the disk failed, or this replica does not lead.
+    /// The request has too many segment IDs, the disk failed, or only the leader can serve the request.
     pub async fn list_segments(
         &self,
         request: ListSegmentsRequest,
@@ -57,8 +57,8 @@ impl Coordinator {
             limit => (limit as usize).min(PAGE_MAX),
         };
         let mut chosen = self.choose(&request, limit + 1).await;
-        let _turn = self.long_answer_permit(chosen.len()).await?;
-        let mut room = ResponseBudget::of_part("");
+        let _permit = self.long_answer_permit(chosen.len()).await?;
+        let mut budget = ResponseBudget::of_part("");
         let mut response = ListSegmentsResponse {
             more: chosen.len() > limit,
             ..Default::default()
@@ -69,7 +69,7 @@ impl Coordinator {
                 tokio::task::yield_now().await;
             }
             let state = self.state();
-            // It may have been forgotten since it was chosen.
+            // The segment may have been removed since it was selected.
             let Some(segment) = state.segment(id) else {
                 continue;
             };
@@ -88,7 +88,7 @@ impl Coordinator {
             if listed.fail_reason.is_empty() && state.healthy_segment(id).is_some() {
                 listed.fail_reason = notes.file_problem(&state, id)?;
             }
-            if !room.fits(&listed) {
+            if !budget.fits(&listed) {
                 response.more = true;
                 break;
             }
@@ -97,16 +97,16 @@ impl Coordinator {
         Ok(response)
     }
 
-    /// The first segments that a request asks for, by id.
+    /// The IDs of the first `count` segments that match the request, in ascending order.
     async fn choose(&self, request: &ListSegmentsRequest, count: usize) -> Vec<SegmentId> {
         let mut named = segment_ids(&request.segment_ids);
         named.sort_unstable();
         let states: BTreeSet<i32> = request.states.iter().copied().collect();
         let is_wanted = |state: &State, segment: &Segment| {
-            let shown = state.effective_state(segment);
+            let effective = state.effective_state(segment);
             (request.collection_id == 0 || segment.collection.0 == request.collection_id)
-                && (request.include_dropped || shown != SegmentState::Dropped)
-                && (states.is_empty() || states.contains(&(shown as i32)))
+                && (request.include_dropped || effective != SegmentState::Dropped)
+                && (states.is_empty() || states.contains(&(effective as i32)))
         };
         let mut after = SegmentId(request.after_id);
         let mut chosen = Vec::new();
@@ -141,10 +141,10 @@ impl Coordinator {
         }
     }
 
-    /// Channels by name.
+    /// Lists channels in name order.
     ///
     /// # Errors
-    /// This replica does not lead.
+    /// The response is too large, or only the leader can serve the request.
     pub async fn list_channels(
         &self,
         request: ListChannelsRequest,
@@ -163,7 +163,7 @@ impl Coordinator {
             let wanted = state.channels().filter(is_wanted);
             (listing.choose(wanted.cloned()), stay)
         };
-        let _turn = self.long_answer_permit(rows.len()).await?;
+        let _permit = self.long_answer_permit(rows.len()).await?;
         let listed = self.list_each(&rows, listing, |state, row| {
             Ok(Channel {
                 name: row.name.to_string(),
@@ -187,10 +187,10 @@ impl Coordinator {
         Ok(ListChannelsResponse { channels, more })
     }
 
-    /// Data nodes by id.
+    /// Lists data nodes in ID order.
     ///
     /// # Errors
-    /// This replica does not lead.
+    /// The response is too large, or only the leader can serve the request.
     pub async fn list_nodes(
         &self,
         request: ListNodesRequest,
@@ -199,9 +199,9 @@ impl Coordinator {
         let notes = self.notes(consistency)?;
         let state = self.node.read(consistency).await?;
         let (leases, unreachable) = notes.nodes()?;
-        // A stale answer has no leases: its data nodes count as silent for as long as it is old.
+        // A stale read has no leases, so report the age of the state as each node's heartbeat age.
         let lease_clock = self.consensus().store().machine().lease_clock();
-        let unheard = match consistency {
+        let default_age = match consistency {
             Consistency::Stale(stale) => stale.age,
             _ => Duration::ZERO,
         };
@@ -238,15 +238,15 @@ impl Coordinator {
                 role: node.role_name().to_owned(),
                 server_id: server_id(node),
                 heartbeat_age_ms: {
-                    let age = lease.map_or(unheard, |lease| lease_clock.since(lease.renewed));
+                    let age = lease.map_or(default_age, |lease| lease_clock.since(lease.renewed));
                     millis(age)
                 },
                 buffered_rows: lease.map_or(0, |lease| lease.buffered_rows),
                 buffered_bytes: lease.map_or(0, |lease| lease.buffered_bytes),
                 problem: {
-                    let told = lease.map(|lease| lease.problem.clone());
+                    let reported = lease.map(|lease| lease.problem.clone());
                     let unreachable = unreachable.get(&node.id).cloned();
-                    unreachable.or(told).unwrap_or_default()
+                    unreachable.or(reported).unwrap_or_default()
                 },
                 speeds: lease.and_then(|lease| lease.speeds),
                 slow: notes.slow_in(node.id)?,

@@ -8,11 +8,11 @@ use quorate_rpc::proto::quorate::node::{Speed, Speeds};
 
 use crate::coordinator::Coordinator;
 
-/// Compactions counted under one lock, for which applying the log has to wait.
+/// How many compactions are summed per lock of the state. The lock blocks applying the log.
 const SLICE: usize = 200;
 
 impl Coordinator {
-    /// Bytes of rows that data nodes hold in memory, by their heartbeats; 0 unless this replica leads.
+    /// The bytes that data nodes buffer in memory, according to their heartbeats. 0 on a follower.
     pub fn buffered_bytes(&self) -> u64 {
         let Ok(scope) = self.scope() else {
             return 0;
@@ -22,8 +22,8 @@ impl Coordinator {
         buffered.fold(0, u64::saturating_add)
     }
 
-    /// Microseconds that the slowest data node takes for one kind of work, by their heartbeats; 0 unless this replica
-    /// leads and one has done it of late.
+    /// The highest latency in microseconds that any data node reports for one kind of work. 0 on a follower, or if no
+    /// node has done such work recently.
     pub fn slowest_node_us(&self, work: fn(Speeds) -> Option<Speed>) -> u64 {
         let Ok(scope) = self.scope() else {
             return 0;
@@ -34,7 +34,7 @@ impl Coordinator {
         done.map(|speed| speed.latency_us).max().unwrap_or(0)
     }
 
-    /// Bytes of the log files that compactions which wait or run have to write again.
+    /// The total size of the input segments of all pending and running compactions.
     pub fn compaction_debt_bytes(&self) -> u64 {
         let tasks: Vec<Arc<Compaction>> = self.state().live_compactions().cloned().collect();
         let mut debt: u64 = 0;

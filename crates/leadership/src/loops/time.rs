@@ -17,19 +17,18 @@ use crate::epoch::Epoch;
 use crate::error::Result;
 use crate::node::Node;
 
-const ROUND: Duration = Duration::from_secs(1);
-/// While there is a leader, the time on the log is no older than this. So the next leader can tell for how long there
-/// was none.
-const NOTE: Duration = Duration::from_secs(30);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// The leader writes the time to the log at least this often, so that its successor can measure the leaderless period.
+const PERSIST_INTERVAL: Duration = Duration::from_secs(30);
 
-/// What this leader has seen of the clocks.
+/// The leader's observations of the replicas' wall clocks.
 pub(crate) struct ClockWatch {
-    /// The last timestamp at which they showed agreed time.
+    /// The last timestamp at which the clocks matched agreed time.
     right_until: Mutex<Ts>,
-    /// The difference, and since when it has been the same.
+    /// The current gap, and when it was first observed.
     gap: Mutex<(ClockGap, Instant)>,
-    /// Held during a comparison, so that there is one at a time.
-    looking: tokio::sync::Mutex<()>,
+    /// Serializes comparisons.
+    comparing: tokio::sync::Mutex<()>,
 }
 
 impl ClockWatch {
@@ -38,18 +37,18 @@ impl ClockWatch {
         Self {
             right_until: Mutex::new(last),
             gap: Mutex::new((ClockGap::None, Instant::now())),
-            looking: tokio::sync::Mutex::default(),
+            comparing: tokio::sync::Mutex::default(),
         }
     }
 
-    /// The last timestamp at which the clocks of a majority showed agreed time.
+    /// The last timestamp at which the clocks of a majority matched agreed time.
     pub(crate) fn right_until(&self) -> Ts {
         *self.right_until.lock()
     }
 
-    /// Takes in the difference. Returns for how long it has been the same.
-    fn see(&self, now: Ts, gap: ClockGap, shown: WallClocks) -> Duration {
-        if gap == ClockGap::None && shown.reached_ms.is_some() {
+    /// Records a measured gap, and returns how long it has been stable.
+    fn observe(&self, now: Ts, gap: ClockGap, readings: WallClocks) -> Duration {
+        if gap == ClockGap::None && readings.reached_ms.is_some() {
             *self.right_until.lock() = now;
         }
         let mut seen = self.gap.lock();
@@ -66,7 +65,7 @@ pub(super) async fn run(node: Arc<Node>, epoch: Arc<Epoch>) {
         if let Err(error) = correct_clocks(&node, &epoch).await {
             tracing::info!(%error, "failed to adjust the cluster's time to the clocks; will retry");
         }
-        if !epoch.next_round(&never, ROUND).await {
+        if !epoch.next_round(&never, CHECK_INTERVAL).await {
             return;
         }
     }
@@ -75,39 +74,39 @@ pub(super) async fn run(node: Arc<Node>, epoch: Arc<Epoch>) {
 /// Compares the clocks with agreed time, and makes the correction that is due.
 ///
 /// # Errors
-/// No quorum, or leadership is gone.
+/// There is no quorum, or leadership was lost.
 pub async fn correct_clocks(node: &Node, epoch: &Epoch) -> Result<()> {
     let watch = &epoch.clock_watch;
-    let _single = watch.looking.lock().await;
-    let mut shown = epoch.clock.wall_clocks();
+    let _guard = watch.comparing.lock().await;
+    let mut readings = epoch.clock.wall_clocks();
     let (level, last, time) = {
         let state = node.state();
         (state.feature_level(), state.now(), state.time().clone())
     };
-    // A jump may have been applied although its proposal got no answer.
+    // A jump may have been applied even though its proposal timed out.
     epoch.clock.jump_to(last);
     let now = epoch.clock.stamp();
     let mut confirm = node.settings().clock_confirm;
     if planted("own-clock-alone") {
-        (shown, confirm) = (WallClocks::of(shown.own_ms, [], 1), Duration::ZERO);
+        (readings, confirm) = (WallClocks::of(readings.own_ms, [], 1), Duration::ZERO);
     }
-    let gap = ClockGap::of(&time, now, shown);
-    let mut steady = watch.see(now, gap, shown);
+    let gap = ClockGap::of(&time, now, readings);
+    let mut steady = watch.observe(now, gap, readings);
     if planted("own-clock-alone") {
         steady = Duration::MAX;
     }
     let Some(step) = step(&time, now, gap, steady, confirm) else {
-        return epoch.clock.persist_time(NOTE).await;
+        return epoch.clock.persist_time(PERSIST_INTERVAL).await;
     };
     if level < AGREED_TIME {
-        // Replicas of the release before judge ages by timestamps, so these must not jump.
-        return epoch.clock.persist_time(NOTE).await;
+        // Replicas of the previous release compute ages from timestamps, so timestamps must not jump.
+        return epoch.clock.persist_time(PERSIST_INTERVAL).await;
     }
     match step {
         ClockCorrection::Follow(ahead_ms) => {
             tracing::warn!(ahead_ms, "the clocks are ahead of the cluster's time");
             let since = Ts::from_ms(watch.right_until().ms() + 1).min(now);
-            let to = shown.reached_ms.map_or(now, Ts::from_ms).max(now);
+            let to = readings.reached_ms.map_or(now, Ts::from_ms).max(now);
             let command = Command::JumpTime(pb::JumpTime {
                 from: now.0,
                 since: since.0,
@@ -120,7 +119,7 @@ pub async fn correct_clocks(node: &Node, epoch: &Epoch) -> Result<()> {
             tracing::info!(passed_ms, "clock jump settled");
             let command = Command::CountTime(pb::CountTime { passed_ms });
             epoch.propose_fenced(command).await?;
-            // A short jump counts without a long confirmation, so running tolerances wait for as much longer.
+            // A short jump counts after only a brief confirmation, so extend running grace periods by its length.
             if passed_ms <= SHORT_MS {
                 epoch.clock.add_jump(passed_ms);
             }

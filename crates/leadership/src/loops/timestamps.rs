@@ -7,7 +7,7 @@ use std::time::Duration;
 use crate::epoch::Epoch;
 use crate::node::Node;
 
-/// Pause after a refused proposal. A call that finds no timestamp left extends the window itself.
+/// The pause after a failed proposal. Meanwhile, a request that finds the window exhausted extends it itself.
 const PAUSE: Duration = Duration::from_millis(100);
 
 pub(super) async fn run(_: Arc<Node>, epoch: Arc<Epoch>) {

@@ -8,7 +8,7 @@ use super::{ErrorMapper, to_etcd_response};
 use crate::middleware::{Handling, HttpService, Middleware, defer};
 use crate::refusal::NoRoom;
 
-/// The layer. It goes around those that refuse.
+/// Converts overload errors to etcd's errors. It must wrap the layers that reject requests.
 #[derive(Clone, Copy)]
 pub struct OverloadLayer(pub ErrorMapper);
 

@@ -10,22 +10,22 @@ use tower::Service;
 use super::{Failure, Leader, Shared, deadline_of, read_body};
 use crate::etcd::met_no_leader;
 
-/// Among the extensions of a call: this replica has all that was acknowledged before the call, and is to answer it from
-/// its own state. The answer has it, too.
+/// A request extension: this replica has applied every write that was acknowledged before the request, so it should
+/// serve the request from its own state. The extension is also set on the response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CaughtUp;
 
-/// What has become of a call.
+/// The result of attempting a follower read.
 pub(super) enum OwnAnswer {
-    /// It is answered.
+    /// This replica produced a response, which may be an error.
     Given(http::Response<Body>),
-    /// The leader must answer it.
+    /// The request must be forwarded to the leader.
     LeftToLeader(http::Request<Body>),
 }
 
 impl Shared {
-    /// Answers a call here once this replica has caught up with the leader. It is left to the leader if that takes long,
-    /// or if only a leader can answer it.
+    /// Serves a request locally once this replica has caught up with the leader. Returns the request for forwarding if
+    /// catching up takes too long, or if only the leader can serve it.
     pub(super) async fn answer_here<S>(
         &self,
         inner: &mut S,
@@ -39,26 +39,26 @@ impl Shared {
         let (head, body) = request.into_parts();
         let body = match read_body(body).await {
             Ok(body) => body,
-            Err(broken) => return Ok(refused(broken)),
+            Err(broken) => return Ok(rejected(broken)),
         };
         match tokio::time::timeout(timeout, self.leadership.has_caught_up()).await {
             Ok(true) => {}
             Ok(false) => return Ok(OwnAnswer::LeftToLeader(request_of(head, body))),
-            Err(_) => return Ok(refused(Failure::TimedOut.status(leader, true))),
+            Err(_) => return Ok(rejected(Failure::TimedOut.status(leader, true))),
         }
         let mut request = request_of(head.clone(), body.clone());
         request.extensions_mut().insert(CaughtUp);
-        let mut answer = inner.call(request).await?;
-        if met_no_leader(answer.headers()) {
+        let mut response = inner.call(request).await?;
+        if met_no_leader(response.headers()) {
             return Ok(OwnAnswer::LeftToLeader(request_of(head, body)));
         }
-        answer.extensions_mut().insert(CaughtUp);
-        Ok(OwnAnswer::Given(answer))
+        response.extensions_mut().insert(CaughtUp);
+        Ok(OwnAnswer::Given(response))
     }
 }
 
-fn refused(refusal: Status) -> OwnAnswer {
-    OwnAnswer::Given(refusal.into_http())
+fn rejected(status: Status) -> OwnAnswer {
+    OwnAnswer::Given(status.into_http())
 }
 
 fn request_of(head: Parts, body: Bytes) -> http::Request<Body> {

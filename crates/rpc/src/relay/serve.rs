@@ -31,43 +31,43 @@ use crate::status::{Code, to_grpc};
 use crate::tls::Caller;
 
 pub(crate) const PATH: &str = "/quorate.peer.v1.Relay/Forward";
-/// Calls of one stream in progress; no more are read until some are answered.
+/// The maximum number of requests in progress on one stream. At the limit, reading pauses.
 const RUNNING_MAX: usize = 16_384;
-/// A message gets no further answers beyond this size.
+/// A batch of responses is closed once it reaches this size.
 const MESSAGE_BYTES: usize = 256 << 10;
 
 /// The fast path for forwarded requests, which bypasses the inner layers.
 pub trait RelayFastPath: Send + Sync {
-    /// Serves a request, and returns the response as a gRPC frame. `None`: it takes the regular path.
+    /// Serves a request, and returns the response as a gRPC frame. Returns `None` if it must take the regular path.
     fn serve(
         self: Arc<Self>,
         call: &RelayedRequest<'_>,
     ) -> Option<BoxFuture<'static, Result<Bytes, Status>>>;
 }
 
-/// A forwarded call.
+/// A request that another replica has forwarded.
 pub struct RelayedRequest<'a> {
     call: &'a ForwardedCall,
     sender: Option<&'a RelaySender>,
 }
 
 impl RelayedRequest<'_> {
-    /// `/package.Service/Method`
+    /// The gRPC path, as `/package.Service/Method`.
     pub fn path(&self) -> &str {
         &self.call.path
     }
 
-    /// One message, framed as in a gRPC call.
+    /// The request message, with its gRPC framing.
     pub fn body(&self) -> &Bytes {
         &self.call.body
     }
 
-    /// The names of its headers.
+    /// The names of the request's headers.
     pub fn header_names(&self) -> impl Iterator<Item = &str> {
         self.call.headers.iter().map(|header| header.name.as_str())
     }
 
-    /// What says who makes the call: the same extensions and headers that its request would have.
+    /// The extensions and headers that identify the client, as the regular path would see them.
     pub fn origin(&self) -> (Extensions, HeaderMap) {
         let (mut extensions, mut headers) = (Extensions::new(), HeaderMap::new());
         if let Some(sender) = self.sender {
@@ -78,7 +78,7 @@ impl RelayedRequest<'_> {
     }
 }
 
-/// Answers forwarded calls by the services inside; to be put around all other layers.
+/// Serves forwarded requests with the inner services. It must be the outermost layer.
 #[derive(Clone)]
 pub struct RelayLayer {
     closed: CancellationToken,
@@ -87,8 +87,8 @@ pub struct RelayLayer {
 }
 
 impl RelayLayer {
-    /// After `closed`, each stream ends once the calls it has brought are answered. Answers that wait to be sent over
-    /// it count towards `budget`.
+    /// Creates the layer. Once `closed` is cancelled, each stream finishes its pending requests and closes. Unsent
+    /// responses count toward `budget`.
     pub fn new(closed: CancellationToken, budget: CallBudget) -> Self {
         Self {
             closed,
@@ -97,14 +97,13 @@ impl RelayLayer {
         }
     }
 
-    /// Asks `fast_path` first.
+    /// Offers each forwarded request to `fast_path` before the regular path.
     #[must_use]
     pub fn with_fast_path(self, fast_path: Arc<dyn RelayFastPath>) -> Self {
         let fast_path = Some(fast_path);
         Self { fast_path, ..self }
     }
 
-    /// Answers a call without the services, if that is possible.
     fn try_fast_path(
         &self,
         sender: Option<&RelaySender>,
@@ -114,7 +113,7 @@ impl RelayLayer {
             .fast_path
             .clone()?
             .serve(&RelayedRequest { call, sender })?;
-        // Counted until the answer is in a message. Without room for it, the services refuse it.
+        // Hold budget until the response is batched. If none is left, the regular path rejects the request.
         let share = self.budget.share(None, call.body.len())?;
         let id = call.id;
         Some(Box::pin(async move {
@@ -159,7 +158,7 @@ impl<S: HttpService + Sync> Service<Request<Body>> for Relaying<S> {
         let server = RelayServer::new(self.clone())
             .max_decoding_message_size(MAX_REQUEST_BYTES)
             .max_encoding_message_size(MAX_ENCODE_BYTES);
-        // The layers inside do not count an answer once it is in a message.
+        // The inner layers stop counting a response once it is batched, so count the batches here.
         let budget = BudgetLayer(self.layer.budget.clone());
         Box::pin(budget.layer(server).call(request))
     }
@@ -176,7 +175,7 @@ impl<S: HttpService + Sync> Relay for Relaying<S> {
         if self.layer.closed.is_cancelled() {
             return Err(Status::unavailable("this replica is stopping"));
         }
-        let answers = Answers {
+        let answers = ResponseStream {
             sender: request.extensions().get::<Caller>().map(RelaySender::from),
             inner: self.inner.clone(),
             layer: self.layer.clone(),
@@ -188,21 +187,21 @@ impl<S: HttpService + Sync> Relay for Relaying<S> {
     }
 }
 
-/// One stream's calls in progress. All of them run in the task that sends the answers, so that answers that are ready
-/// together, as for the commands of one log entry, leave in one message.
-struct Answers<S> {
+/// The requests in progress on one stream. They all run in the task that sends the responses, so that responses that
+/// are ready together, such as those for one log entry, are sent in one message.
+struct ResponseStream<S> {
     inner: S,
     layer: RelayLayer,
-    /// Who sends them; each call says whom it is for.
+    /// The forwarding replica. Each request identifies its original client separately.
     sender: Option<RelaySender>,
-    /// None once it has ended.
+    /// `None` once no more requests are read.
     calls: Option<Streaming<ForwardedCalls>>,
     running: FuturesUnordered<BoxFuture<'static, ForwardedAnswer>>,
     closed: Pin<Box<WaitForCancellationFutureOwned>>,
 }
 
-impl<S: HttpService + Sync> Answers<S> {
-    fn take_calls(&mut self, cx: &mut Context<'_>) {
+impl<S: HttpService + Sync> ResponseStream<S> {
+    fn read_requests(&mut self, cx: &mut Context<'_>) {
         if self.calls.is_some() && self.closed.poll_unpin(cx).is_ready() {
             self.calls = None;
         }
@@ -219,7 +218,7 @@ impl<S: HttpService + Sync> Answers<S> {
                         self.running.push(answer);
                     }
                 }
-                // A broken stream takes no answers either; its calls are dropped with it.
+                // A broken stream cannot carry responses either. Its pending requests are dropped with it.
                 Poll::Ready(Some(Err(_)) | None) => self.calls = None,
                 Poll::Pending => return,
             }
@@ -227,14 +226,14 @@ impl<S: HttpService + Sync> Answers<S> {
     }
 }
 
-// What must be pinned is in boxes.
-impl<S> Unpin for Answers<S> {}
+// Everything that must be pinned is boxed.
+impl<S> Unpin for ResponseStream<S> {}
 
-impl<S: HttpService + Sync> Stream for Answers<S> {
+impl<S: HttpService + Sync> Stream for ResponseStream<S> {
     type Item = Result<ForwardedAnswers, Status>;
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        self.take_calls(cx);
+        self.read_requests(cx);
         let mut message = ForwardedAnswers::default();
         let mut bytes = 0;
         while bytes < MESSAGE_BYTES
@@ -261,7 +260,7 @@ async fn answer<S: HttpService + Sync>(
     let id = call.id;
     let mut request = match request_of(call) {
         Ok(request) => request,
-        Err(refusal) => return answer_of(id, refusal.into_http()).await,
+        Err(rejection) => return answer_of(id, rejection.into_http()).await,
     };
     if let Some(sender) = sender {
         request.extensions_mut().insert(sender);

@@ -1,4 +1,4 @@
-//! Generates a target as clusters would write it, and remembers what each cluster's states really were.
+//! Generates a target as real clusters would write it, and records each cluster's true states for comparison.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -32,13 +32,12 @@ pub struct TrueState {
     pub wall_ms: u64,
 }
 
-/// A running cluster.
 struct Cluster {
     id: String,
     store: StateStore<MetaMachine>,
     log: Vec<Entry>,
     chain: Chain,
-    /// The nearest first, each with the index at which it was restored.
+    /// Nearest ancestor first, each with the log index that was restored from it.
     ancestors: Vec<(String, u64)>,
 }
 
@@ -46,13 +45,13 @@ pub struct History {
     pub rng: StdRng,
     pub target: Target,
     pub store: Arc<InMemory>,
-    /// The states of each cluster from its first snapshot on, by log index.
+    /// The states of each cluster since its first snapshot, by log index.
     pub states: BTreeMap<String, BTreeMap<u64, TrueState>>,
     /// The cluster that was restored last, or the original one.
     pub current: String,
-    /// Whether any file was deleted or changed, or a cluster wrote there that is not an ancestor of the current one.
+    /// Whether a file was deleted or changed, or an unrelated cluster wrote to the target.
     pub is_damaged: bool,
-    /// Whether the content of a file differs from its name.
+    /// Whether any file's content does not match its name.
     pub is_corrupt: bool,
     /// Clusters that the current one has not replaced.
     pub rivals: Vec<String>,
@@ -97,7 +96,7 @@ impl History {
         match self.rng.random_range(0..40) {
             0..16 => {}
             16..20 => self.snapshot(cluster).await,
-            // A deposed leader's piece arrives too.
+            // A deposed leader also uploads a piece.
             20..24 => {
                 self.write(cluster).await;
                 let chain = cluster.chain.clone();
@@ -248,7 +247,7 @@ impl History {
         let source = *[file, other].choose(&mut self.rng).unwrap();
         let content = self.store.get(source).await.unwrap().bytes().await;
         let mut content = content.unwrap();
-        // Records are not authenticated, so another cluster's would be believed.
+        // Records are not authenticated, so a copy of another cluster's record would be undetectable. Truncate instead.
         if source == file || RecordName::parse(file.as_ref()).is_some() {
             content.truncate(self.rng.random_range(0..content.len().max(1)));
         }

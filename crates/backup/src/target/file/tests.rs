@@ -25,8 +25,8 @@ async fn at(path: &std::path::Path, to_write: bool) -> Result<SnapshotFile, Back
     SnapshotFile::open(&config, Encryption::default(), to_write).await
 }
 
-fn names(folder: &std::path::Path) -> Vec<String> {
-    let items = std::fs::read_dir(folder).unwrap();
+fn names(dir: &std::path::Path) -> Vec<String> {
+    let items = std::fs::read_dir(dir).unwrap();
     items
         .map(|item| item.unwrap().file_name().into_string().unwrap())
         .collect()
@@ -44,8 +44,8 @@ async fn written(path: &std::path::Path) -> SnapshotFile {
 
 #[tokio::test]
 async fn what_was_written_is_read_back_and_verified() {
-    let folder = tempfile::tempdir().unwrap();
-    let file = written(&folder.path().join("new/a file.snapshot")).await;
+    let dir = tempfile::tempdir().unwrap();
+    let file = written(&dir.path().join("new/a file.snapshot")).await;
     let mut seen = (0, 0);
     let (summary, _) = file.verify(|at, size| seen = (at, size)).await.unwrap();
     assert_eq!(summary.manifest.cluster_id, "c");
@@ -55,8 +55,8 @@ async fn what_was_written_is_read_back_and_verified() {
 
 #[tokio::test]
 async fn a_snapshot_that_breaks_off_leaves_the_old_file() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("a");
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("a");
     let file = written(&path).await;
     let before = std::fs::read(&path).unwrap();
     let mut broken = frames().await;
@@ -64,19 +64,19 @@ async fn a_snapshot_that_breaks_off_leaves_the_old_file() {
     broken.push(Err(io::Error::other("the line is dead")));
     let error = file.write(0, stream::iter(broken), |_| Ok(())).await;
     assert!(matches!(error, Err(BackupError::Source { .. })));
-    let refused = file.write(0, stream::iter(frames().await), |frame| match frame {
+    let rejected = file.write(0, stream::iter(frames().await), |frame| match frame {
         Some(_) => Ok(()),
         None => Err(io::Error::other("not whole")),
     });
-    assert!(refused.await.is_err());
+    assert!(rejected.await.is_err());
     assert_eq!(std::fs::read(&path).unwrap(), before);
-    assert_eq!(names(folder.path()), ["a"]);
+    assert_eq!(names(dir.path()), ["a"]);
 }
 
 #[tokio::test]
 async fn every_changed_byte_and_every_cut_is_refused_with_its_place() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("a");
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("a");
     let file = written(&path).await;
     let good = std::fs::read(&path).unwrap();
     for at in 0..good.len() {
@@ -96,18 +96,26 @@ async fn every_changed_byte_and_every_cut_is_refused_with_its_place() {
 
 #[tokio::test]
 async fn what_is_no_file_is_refused_by_name() {
-    let folder = tempfile::tempdir().unwrap();
-    let says =
+    let dir = tempfile::tempdir().unwrap();
+    let error_text =
         async |path: &str, to_write| at(path.as_ref(), to_write).await.unwrap_err().to_string();
-    let directory = folder.path().display().to_string();
-    assert!(says(&directory, true).await.contains("is a directory"));
+    let directory = dir.path().display().to_string();
     assert!(
-        says(&format!("{directory}/a/b"), false)
+        error_text(&directory, true)
+            .await
+            .contains("is a directory")
+    );
+    assert!(
+        error_text(&format!("{directory}/a/b"), false)
             .await
             .ends_with("does not exist")
     );
-    assert!(!folder.path().join("a").exists());
-    assert!(says("s3://bucket", true).await.contains("is a bucket"));
+    assert!(!dir.path().join("a").exists());
+    assert!(
+        error_text("s3://bucket", true)
+            .await
+            .contains("is a bucket")
+    );
     let of_etcd = at("../../tests/data/etcd-3.5.snapshot".as_ref(), false)
         .await
         .unwrap();
@@ -120,8 +128,8 @@ async fn what_is_no_file_is_refused_by_name() {
 
 #[tokio::test]
 async fn an_encrypted_snapshot_needs_its_key_and_every_byte() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("a");
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("a");
     let plain = written(&path).await;
     let with_new_key = || SnapshotFile {
         encryption: Encryption::parse(&crate::generate_key()).unwrap(),

@@ -92,7 +92,7 @@ impl Node {
             .await
             .is_err()
         {
-            tracing::error!("the coordinator's tasks did not stop within 10 s");
+            tracing::error!("the leader's tasks did not stop within 10 s");
         }
     }
 

@@ -216,7 +216,7 @@ async fn all_three_paths_admit_the_same_requests() {
 /// Puts that succeeded, puts that failed with NotFound, and puts with a recorded latency, on each replica.
 async fn put_metrics(cluster: &Cluster) -> Vec<[u64; 3]> {
     let mut replicas = Vec::new();
-    for index in 0..cluster.size() {
+    for index in 0..3 {
         let text = cluster.http(index, "/metrics").await.unwrap();
         let series = [
             r#"quorate_requests_total{method="KV/Put",code="OK"} "#,

@@ -129,15 +129,10 @@ impl EtcdFastPath {
     /// Decodes and authorizes a request from a client or a follower. Returns `None` if it must take the regular path.
     /// The caller has already checked the headers.
     fn accept(&self, path: &str, body: &Bytes, sender: &impl Credentials) -> Option<Accepted> {
-        let request = KvRequest::read(path, body)?;
-        let is_suitable = match self.services.host.leader() {
-            LeaderLocation::Here => !self.services.has_large_response(&request),
-            LeaderLocation::There(_) => true,
-            LeaderLocation::Unknown => false,
-        };
-        if !is_suitable {
+        if self.services.host.leader() == LeaderLocation::Unknown {
             return None;
         }
+        let request = KvRequest::read(path, body)?;
         let keys = self.services.gate.authorize(path, sender).ok()?.keys();
         Some(Accepted { request, keys })
     }
@@ -198,6 +193,9 @@ impl EtcdFastPath {
     async fn write(&self, Queued { accepted, exchange }: Queued) {
         let (caller, http) = (&*exchange.caller, &exchange.http.request);
         let result = match self.services.host.leader() {
+            LeaderLocation::Here if self.services.has_large_response(&accepted.request) => {
+                return exchange.take_regular_path();
+            }
             LeaderLocation::Here => {
                 let sender = Direct(caller, http.headers());
                 self.services.count_fast_write(&accepted.request, &sender);
@@ -291,7 +289,7 @@ impl RelayFastPath for EtcdFastPath {
         }
         let Accepted { request, keys } = self.accept(relayed.path(), relayed.body(), relayed)?;
         // Followers serve reads themselves.
-        if request.only_reads() {
+        if request.only_reads() || self.services.has_large_response(&request) {
             return None;
         }
         self.services.count_fast_write(&request, relayed);

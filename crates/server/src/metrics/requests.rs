@@ -59,6 +59,8 @@ const CODES: [&str; 17] = [
     "DataLoss",
     "Unauthenticated",
 ];
+/// These start at 0, because `rate` misses the requests with which a series appears, and outages are often short.
+const ALWAYS_PUBLISHED: [&str; 4] = ["OK", "DeadlineExceeded", "ResourceExhausted", "Unavailable"];
 
 /// All API methods, indexed by ID, name and path.
 static METHODS: LazyLock<Methods> = LazyLock::new(Methods::new);
@@ -154,13 +156,14 @@ impl RequestMetrics {
 
     /// Copies the counts to the metrics recorder, for a scrape.
     pub(crate) fn publish(&self) {
-        for (id, counts) in self.counts() {
-            for (code, count) in CODES
-                .into_iter()
-                .zip(counts)
-                .filter(|(_, count)| *count > 0)
-            {
-                REQUESTS.with([id.name(), code]).absolute(count);
+        let used = self
+            .counts()
+            .filter(|(_, counts)| *counts != [0; CODES.len()]);
+        for (id, counts) in used {
+            for (code, count) in CODES.into_iter().zip(counts) {
+                if count > 0 || ALWAYS_PUBLISHED.contains(&code) {
+                    REQUESTS.with([id.name(), code]).absolute(count);
+                }
             }
         }
     }

@@ -114,7 +114,7 @@ fn no_leader() -> Status {
     not_applied(Status::unavailable("no leader is available"))
 }
 
-fn no_response() -> Status {
+pub(super) fn no_response() -> Status {
     Status::unavailable("the leader is not responding")
 }
 

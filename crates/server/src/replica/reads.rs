@@ -12,11 +12,11 @@ use quorate_leadership::ApiError;
 use quorate_leadership::Consistency::Linearizable;
 use quorate_rpc::etcd::PATIENCE;
 use tokio::sync::{Mutex, mpsc, oneshot};
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout_at};
 use tonic::Status;
 
 use super::Replica;
-use super::leader_requests::ReadIndex;
+use super::leader_requests::{ReadIndex, no_response};
 
 /// The length of the queue. When it is full, reads are rejected.
 const WAITING_MAX: usize = 16_384;
@@ -80,7 +80,11 @@ impl Replica {
         if self.node().is_leading() && self.node().barrier(Linearizable).await.is_ok() {
             return Ok(());
         }
-        let Round { index, .. } = self.retry(|_| self.reads.next_round()).await?;
+        let attempt = |until| async move {
+            let round = timeout_at(until, self.reads.next_round()).await;
+            round.unwrap_or_else(|_| Err(no_response()))
+        };
+        let Round { index, .. } = self.retry(attempt).await?;
         if self.node().applied_index() >= index {
             return Ok(());
         }

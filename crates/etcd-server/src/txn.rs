@@ -2,6 +2,8 @@
 //!
 //! Every replica applies the transaction, but apply skips the parts of the response that are slow to read. Only the
 //! proposing replica reads those, from the state before the transaction.
+//!
+//! Such a transaction is first tried on the current state, and is rejected if its response could not be built.
 
 use std::time::Duration;
 

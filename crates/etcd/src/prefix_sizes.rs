@@ -2,6 +2,8 @@
 //!
 //! Prefixes end with a slash. The keys of a prefix are adjacent, so its size is exact when its last key has passed, and
 //! only then is it kept or discarded.
+//!
+//! Sizes are computed on request, so that apply does no accounting.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;

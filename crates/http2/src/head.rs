@@ -1,4 +1,7 @@
 //! Validates a request's header fields and builds the request head (RFC 9113, section 8).
+//!
+//! Any `:authority` is accepted, because etcd clients send URLs and address lists there. One that is not a host and
+//! port becomes the `host` header, where the server's cross-site check finds it.
 
 use http::header::{CONTENT_LENGTH, HOST, HeaderMap, HeaderName, HeaderValue, TE};
 use http::request::Parts;

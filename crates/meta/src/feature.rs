@@ -4,7 +4,9 @@
 //! command, outcome or stored field takes effect only at a given level, and the leader raises the level once every
 //! member supports it. The level never decreases.
 //!
-//! All changes in one release share one level. Nothing is added to a level after its release.
+//! The changes of a release normally share one level, and nothing is added to a level after its release. Levels 5, 6
+//! and 7 are the exception: all three belong to the release after 0.1.0. Builds at levels 5 and 6 have written data
+//! that must stay readable, so only level 7 still takes changes (ADR 14).
 //!
 //! ```
 //! # let state = quorate_meta::State::new();

@@ -1,4 +1,7 @@
 //! Waits for a response that may never arrive because the replica has lost leadership.
+//!
+//! If the leader is replaced or loses its quorum, a pending request fails within a few hundred milliseconds instead of
+//! at its deadline. Its outcome is unknown.
 
 use std::pin::Pin;
 use std::time::Duration;

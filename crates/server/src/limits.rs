@@ -1,6 +1,8 @@
 //! The table of all limits that a client can reach. `docs/limits.md` is generated from it.
 //!
 //! Each limit is a constant next to the check that enforces it. Add a row here for every new check.
+//!
+//! Every list in a request needs a limit, because every replica pays for applying it.
 
 use quorate_admin::{ACTIONS_PAGE_MAX, EVENTS_PAGE_MAX, TOKEN_SECONDS_MAX};
 use quorate_coord::service::limits::*;

@@ -2,6 +2,9 @@
 //!
 //! Invariants: there is one column family; paranoid checks are enabled; a read error is returned, never reported as
 //! "not found"; no thread outlives its engine.
+//!
+//! On a full disk, RocksDB rejects writes, and resumes automatically once there is space. A write waits for that, up to
+//! a limit. Apply waits before it locks the state, so that reads continue.
 
 use std::fs::{self, File};
 use std::io::{self, Write as _};

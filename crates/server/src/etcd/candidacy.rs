@@ -1,4 +1,7 @@
 //! Clients that wait for a lock or campaign in an election.
+//!
+//! The keys are the same as those of etcd's client library. The replica that received the request watches the
+//! predecessor's key and sends each write to the leader separately, so a wait survives a failover.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,5 +1,9 @@
 //! Derives a replica's health. `/readyz`, `/healthz`, gRPC health, `GetComponentStates`, `quorate status` and the
 //! metrics all show the result of [`report`].
+//!
+//! Raft's view is not enough, because a leader without a quorum keeps its role. A follower trusts a leader only while
+//! it sends heartbeats, accepts forwarded requests, and does not report that it cannot serve. Problems that do not stop
+//! service are alarms instead.
 
 use std::time::Duration;
 

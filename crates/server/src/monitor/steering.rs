@@ -1,4 +1,8 @@
 //! Decides, from the status of all disks, which replica may lead and whether writes are accepted.
+//!
+//! A leader whose disk is slow or nearly full transfers leadership to a voter with a better one, and a follower with
+//! such a disk delays its campaign. Writes are rejected when disks are nearly full and no quorum is known to have
+//! space. A replica with a full disk rejects entries, but not heartbeats, while the others form a quorum.
 
 use std::time::Duration;
 

@@ -1,5 +1,8 @@
 //! Detects the loss of acknowledged log entries. A data directory or machine that was rolled back looks intact locally;
 //! only members that received later acknowledgments can detect it.
+//!
+//! Each member therefore remembers the last entry that each peer acknowledged to it as leader. A replica compares that
+//! with its log at startup and periodically, and goes out of service if the entry is missing.
 
 use std::path::Path;
 use std::time::Duration;

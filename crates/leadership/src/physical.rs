@@ -95,7 +95,7 @@ impl Physical {
         }
     }
 
-    /// Records that all ages grew by `ms` at once.
+    /// Records a forward jump of agreed time by `ms`.
     pub(super) fn add_jump(&self, ms: u64) {
         let at = self.clocks.instant();
         self.pace.lock().jumped(Jump { at, ms });

@@ -13,7 +13,7 @@ use crate::survey::Survey;
 pub(crate) struct Progress {
     /// The last listing. `None` before the first one, and while this leader must not write to the target.
     pub survey: Option<Arc<Survey>>,
-    /// The number of the last survey request that `survey` satisfies.
+    /// How many surveys had been requested when `survey` began.
     pub surveyed_request: u64,
     /// The log index and time of the latest restorable state in `survey`.
     pub listed: Option<(u64, Instant)>,

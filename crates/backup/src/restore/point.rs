@@ -138,7 +138,7 @@ impl Reader<'_> {
         read.map_err(|error| ends_at(error, &self.cluster.id, latest))
     }
 
-    /// The index of the entry just before the piece's first entry that was proposed after `ms`.
+    /// The log index of the state at time `ms`, which is within this piece.
     async fn index_at(
         &self,
         window: &Window,

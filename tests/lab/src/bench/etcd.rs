@@ -107,6 +107,8 @@ pub struct Compared {
     pub etcd: Side,
     /// Our calls a second divided by etcd's in the same round: the median over the rounds.
     pub ratio: f64,
+    /// The lowest and the highest ratio of any round.
+    pub ratio_range: [f64; 2],
     /// What the ratio must be.
     pub at_least: f64,
 }
@@ -214,17 +216,20 @@ async fn compare(targets: &[Target; 2], options: &Options) -> Result<Report> {
         seconds: options.seconds,
         load_average: [before, load_average()],
         results: results
-            .map(|(case, rounds)| Compared {
-                call: case.call,
-                clients: case.clients,
-                quorate: side(rounds, 0),
-                etcd: side(rounds, 1),
-                ratio: median(
-                    rounds
-                        .iter()
-                        .map(|[ours, etcd]| ours.calls_per_s / etcd.calls_per_s),
-                ),
-                at_least: case.at_least,
+            .map(|(case, rounds)| {
+                let ratios = rounds
+                    .iter()
+                    .map(|[ours, etcd]| ours.calls_per_s / etcd.calls_per_s);
+                Compared {
+                    call: case.call,
+                    clients: case.clients,
+                    quorate: side(rounds, 0),
+                    etcd: side(rounds, 1),
+                    ratio: median(ratios.clone()),
+                    ratio_range: [f64::min, f64::max]
+                        .map(|pick| ratios.clone().fold(f64::NAN, pick)),
+                    at_least: case.at_least,
+                }
             })
             .collect(),
     })

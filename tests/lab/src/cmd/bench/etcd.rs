@@ -200,8 +200,9 @@ fn text_of(report: &Report) -> String {
             Call::Watch => "watch",
         };
         let clients = result.clients.to_string();
+        let [lowest, highest] = result.ratio_range;
         let ratios = [
-            format!("{:.2}", result.ratio),
+            format!("{:.2} ({lowest:.2} to {highest:.2})", result.ratio),
             format!("{:.1}", result.at_least),
         ];
         [

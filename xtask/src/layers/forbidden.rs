@@ -69,6 +69,20 @@ const RULES: &[Rule] = &[
         except: Exception::None,
         reason: "the coordinator does not own the replica; let the caller use the node or the etcd server directly",
     },
+    Rule {
+        within: "crates/coord/src",
+        pattern: Pattern::PublicFunction(&[
+            "backup",
+            "create_token",
+            "list_audit",
+            "list_events",
+            "list_tokens",
+            "record_audit",
+            "revoke_token",
+        ]),
+        except: Exception::None,
+        reason: "the coordinator is only the DataCoord; put this into quorate-admin or quorate-backup",
+    },
     // The third ticket, "restore", is also the name of several commands.
     Rule {
         within: "crates",

@@ -14,6 +14,9 @@ use super::Replica;
 const GAP_MIN: Duration = Duration::from_secs(3);
 /// The shortest outage whose start is inferred from the log. An idle leader writes a timestamp only every 30 s.
 const GAP_FROM_LOG_MIN_MS: u64 = 40_000;
+/// An observed start takes precedence over one from the log that is less than this much later. A replica polls the
+/// leader's state, so the last write before an outage can be newer than its last observation of the leader.
+const SAME_START_MS: u64 = 1_000;
 /// The maximum difference between the times at which replicas see the same gap end.
 const SAME_END_MS: u64 = 5_000;
 /// The window after the end of an outage in which it is recorded. The delay lets the other replicas report their gaps.
@@ -82,7 +85,8 @@ pub(super) fn just_ended(replica: &Replica) -> Option<Outage> {
 fn common_gap(gaps: &[ServiceGap], until_ms: u64) -> Option<&ServiceGap> {
     // If a replica's gap ended earlier, the cluster had a leader, and the other replicas were just down or partitioned.
     let was_served = |gap: &ServiceGap| gap.until_ms != 0 && gap.until_ms + SAME_END_MS < until_ms;
-    let last = gaps.iter().max_by_key(|gap| gap.from_ms)?;
+    let margin_ms = |gap: &ServiceGap| if gap.is_from_log { 0 } else { SAME_START_MS };
+    let last = gaps.iter().max_by_key(|gap| gap.from_ms + margin_ms(gap))?;
     let length_ms = until_ms.saturating_sub(last.from_ms);
     let is_long = match last.is_from_log {
         true => last.from_ms > 0 && length_ms >= GAP_FROM_LOG_MIN_MS,
@@ -110,6 +114,17 @@ mod tests {
             (
                 "two were down",
                 [gap(80, 100, false), gap(10, 99, true)],
+                Some(80),
+            ),
+            (
+                "two were down, right after a write",
+                [
+                    gap(80, 100, false),
+                    ServiceGap {
+                        from_ms: 80_020,
+                        ..gap(80, 99, true)
+                    },
+                ],
                 Some(80),
             ),
             (

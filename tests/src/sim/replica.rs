@@ -179,7 +179,8 @@ impl Cluster {
         if has_backups {
             // The backup keeps files only if the settings name an object store.
             config.object_store.url = "objects".into();
-            config.snapshot.target = "bucket".into();
+            // Never contacted. A directory would be created on the real disk, by a thread that the seed does not control.
+            config.snapshot.target = "s3://bucket".into();
             config.snapshot.schedule = Some(Duration::from_secs(15));
             config.snapshot.keep = 2;
         }

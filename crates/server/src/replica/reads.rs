@@ -10,7 +10,6 @@ use futures::stream::FuturesUnordered;
 use quorate_etcd_server::EtcdError;
 use quorate_leadership::ApiError;
 use quorate_leadership::Consistency::Linearizable;
-use quorate_rpc::etcd::PATIENCE;
 use tokio::sync::{Mutex, mpsc, oneshot};
 use tokio::time::{Instant, timeout_at};
 use tonic::Status;
@@ -22,6 +21,8 @@ use super::leader_requests::{ReadIndex, no_response};
 const WAITING_MAX: usize = 16_384;
 /// Maximum number of rounds (ReadIndex requests) in flight. With two, a new reader need not wait for the current round.
 const ROUNDS_MAX: usize = 2;
+/// How long a round waits for the leader's response.
+const READ_INDEX_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a round waits until the read index is applied. Followers learn of a commit milliseconds after the leader.
 const ROUND_APPLY_TIMEOUT: Duration = Duration::from_millis(100);
 /// How much longer an etcd read, which cannot be forwarded, waits until the read index is applied.
@@ -120,7 +121,9 @@ impl Replica {
     }
 
     async fn run_round(&self, readers: Vec<Reader>) {
-        let response = self.send_once(ReadIndex, Instant::now() + PATIENCE).await;
+        let response = self
+            .send_once(ReadIndex, Instant::now() + READ_INDEX_TIMEOUT)
+            .await;
         let round = response.map(|response| Round {
             index: response.index,
             has_same_settings: response.milvus_paths == self.coordinator().milvus_paths(),

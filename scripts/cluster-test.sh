@@ -181,7 +181,7 @@ refused "rejected our certificate" "$QUORATE" --endpoints "$NET.1:13333" --timeo
     --tls-key "$ROOT/stranger/client-1-key.pem" collections list
 refused "the request has no token" "$QUORATE" --endpoints "$NET.1:13333" --timeout 3 \
     --tls-ca "$ETC/certs/ca.pem" collections list
-logged replica-1 "rejected a connection" || fail "replica 1 does not log whom it refused"
+logged replica-1 "rejected connection" || fail "replica 1 does not log whom it refused"
 step "clients with a wrong certificate are refused and logged, and so are those that show nothing"
 
 # Valid certificates whose name has no role, or not the needed one.
@@ -205,7 +205,7 @@ step "who has no role, or another one, is refused; a token ends when it is revok
 # Data nodes' ports refuse clients without a certificate.
 json nodes list | grep '"certificate": "datanode-1"' >/dev/null || fail "the port of data node 1 has no TLS"
 refused "" "$QUORATE" --endpoints "$NET.101:21124" --timeout 3 collections list
-until_true "data node 1 logs whom it refused" logged datanode-1 "rejected a connection"
+until_true "data node 1 logs whom it refused" logged datanode-1 "rejected connection"
 step "data nodes' ports speak TLS and refuse strangers"
 
 # The peers' port refuses a client's certificate.

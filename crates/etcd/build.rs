@@ -1,6 +1,7 @@
 //! Generates etcd's messages and the Raft command messages from `proto/`, without protoc.
 
-const FILES: [&str; 4] = [
+const FILES: [&str; 5] = [
+    "etcd/auth.proto",
     "etcd/kv.proto",
     "etcd/lease.proto",
     "etcd/rpc.proto",

@@ -30,6 +30,7 @@ const FILES: &[&str] = &[
     "quorate/peer/v1/peer.proto",
     "quorate/peer/v1/relay.proto",
     "quorate/sidecar/v1/sidecar.proto",
+    "etcd/auth.proto",
     "etcd/kv.proto",
     "etcd/rpc.proto",
     "etcd/lock.proto",
@@ -109,6 +110,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         .include_file("protos.rs")
         // `quorate-etcd` generates the messages that its functions take.
         .extern_path(".etcdserverpb", "::quorate_etcd::pb::etcdserverpb")
+        .extern_path(".authpb", "::quorate_etcd::pb::authpb")
         .extern_path(".mvccpb", "::quorate_etcd::pb::mvccpb")
         .extern_path(
             ".quorate.log.v1.etcd",

@@ -166,6 +166,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "quorate-coord",
             "quorate-datanode",
             "quorate-etcd",
+            "quorate-etcd-server",
             "quorate-index",
             "quorate-ingest",
             "quorate-local-cluster",

@@ -48,6 +48,10 @@ alarms! {
     DiskSlow = "disk-slow", Replica;
     /// The cluster rejects writes because no majority of the voters has enough disk space.
     ReadOnly = "read-only", Cluster;
+    /// A quota of etcd keys rejects writes.
+    QuotaFull = "quota-full", Cluster;
+    /// A quota of etcd keys is nearly full.
+    QuotaLow = "quota-low", Cluster;
     /// This replica cannot reach the object store.
     ObjectStore = "object-store", Replica;
     /// The cluster that owns the objects in the object store is unknown.

@@ -24,8 +24,9 @@ pub use error::BackupError;
 pub use export::SnapshotStream;
 pub use metrics::METRICS;
 pub use restore::{
-    BackupRestoreError, Destination, InitialMember, Newest, Replayed, RestorePlan, RestorePoint,
-    RestoreSource, RestoreStep, RestoredState, Survivor, Verification, plan, restore_file, verify,
+    BackupRestoreError, Destination, ImportedMember, InitialMember, Newest, Replayed, RestorePlan,
+    RestorePoint, RestoreSource, RestoreStep, RestoredState, Survivor, Verification, plan,
+    restore_file, verify,
 };
 pub use settings::{BackupSettings, SnapshotConfig};
 pub use subsystem::{Backup, BackupAlarms};

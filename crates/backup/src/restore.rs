@@ -3,6 +3,7 @@
 //! The cluster ID, node IDs, membership and first log entry are derived only from the restored state, the member list
 //! and the token, so the members do not need to communicate.
 
+mod imported;
 mod point;
 mod replay;
 mod survivor;
@@ -25,6 +26,7 @@ use quorate_rpc::channel::check_address;
 use crate::catalog::{Position, Unrestorable};
 use crate::error::BackupError;
 use crate::target::SnapshotFile;
+pub use imported::ImportedMember;
 pub use point::RestorePoint;
 pub use replay::{Replayed, RestoreStep};
 pub use survivor::{Newest, Survivor};

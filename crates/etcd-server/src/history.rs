@@ -42,7 +42,14 @@ impl EtcdServer {
     /// Limits history to half of `spare_bytes`, the space that the fullest disk has left before it rejects writes. The
     /// other half is for the copies that snapshots and RocksDB's compactions make.
     pub fn fit_history_to_disk(&self, spare_bytes: u64) {
-        let fitting = (spare_bytes / 2).max(HISTORY_BYTES_MIN);
+        // A quota that counts history limits it in the same way as a disk.
+        let quotas = self.quotas().unwrap_or_default();
+        let live_bytes = self.head().map_or(0, |head| head.live_bytes);
+        let spare_quota = quotas
+            .iter()
+            .filter(|quota| quota.counts_history)
+            .map(|quota| quota.limit_bytes.saturating_sub(live_bytes));
+        let fitting = (spare_quota.fold(spare_bytes, u64::min) / 2).max(HISTORY_BYTES_MIN);
         self.history_bytes_fitting.store(fitting, Ordering::Relaxed);
         if let Ok(scope) = self.scope()
             && self.head().is_ok_and(|head| head.past_bytes > fitting)

@@ -7,7 +7,7 @@ use futures::future::join_all;
 use quorate_etcd::log::command::Command as Change;
 use quorate_etcd::log::{Head, Import};
 use quorate_leadership::Consistency::Linearizable;
-use quorate_meta::RejectReason;
+use quorate_meta::{RejectReason, feature};
 
 use crate::command::{decode_answer, to_command};
 use crate::error::EtcdResult;
@@ -65,6 +65,9 @@ impl EtcdServer {
             return Err(ApiError::Invalid(problem).into());
         }
         let scope = self.scope()?;
+        if imports.iter().any(|import| import.auth.is_some()) {
+            self.require_level(feature::ETCD_AUTH, "users and roles")?;
+        }
         // They share an entry, in this order. If one is missing there, the next one does not fit.
         let imports = imports.into_iter().map(Change::Import);
         let replies =

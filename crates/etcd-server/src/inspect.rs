@@ -34,9 +34,9 @@ impl KeyScope {
     /// The text is invalid, or the caller may read no key with this prefix.
     pub fn new(prefix: &str, bounds: &KeyBounds) -> Result<Self, Status> {
         let requested = parse_key(prefix).map_err(|error| error.to_grpc())?;
-        let own: Vec<&[u8]> = bounds.prefixes().iter().map(String::as_bytes).collect();
+        let own = bounds.readable_prefixes();
         let mut prefixes = vec![requested.clone()];
-        if !bounds.is_all() && !own.iter().any(|own| requested.starts_with(own)) {
+        if !own.iter().any(|own| requested.starts_with(own)) {
             let below = own.into_iter().filter(|own| own.starts_with(&requested));
             prefixes = below.map(<[u8]>::to_vec).collect();
             prefixes.sort_unstable();
@@ -57,11 +57,15 @@ impl KeyScope {
     /// # Errors
     /// The text is invalid, or the caller may not read the key.
     pub fn of_key(key: &str, bounds: &KeyBounds) -> Result<Self, Status> {
-        let scope = Self::new(key, bounds)?;
-        scope
-            .is_whole()
-            .then_some(scope)
-            .ok_or_else(|| denied(bounds))
+        let key = parse_key(key).map_err(|error| error.to_grpc())?;
+        if !bounds.hold(&key, &[]) {
+            return Err(denied(bounds));
+        }
+        Ok(Self {
+            prefixes: vec![key.clone()],
+            requested: key,
+            is_bound: !bounds.is_all(),
+        })
     }
 
     /// Disjoint prefixes that together hold its keys.
@@ -76,7 +80,12 @@ impl KeyScope {
 }
 
 fn denied(bounds: &KeyBounds) -> Status {
-    let own = bounds.prefixes().iter().map(|it| escape(it.as_bytes()));
+    let own = bounds.readable_prefixes().into_iter().map(escape);
+    if own.len() == 0 {
+        return not_applied(Status::permission_denied(
+            "this user may read no whole prefix; use etcdctl for its keys",
+        ));
+    }
     not_applied(Status::permission_denied(format!(
         "this role may read only keys with the prefix {}",
         own.collect::<Vec<_>>().join(" or ")

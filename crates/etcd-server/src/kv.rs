@@ -5,7 +5,7 @@ use quorate_etcd::log::command::Command as Change;
 use quorate_etcd::{ReturnsKeys, Rows, api, log};
 use quorate_leadership::Consistency::Linearizable;
 
-use crate::command::{by, decode_answer, odd_answer};
+use crate::command::{by, odd_answer};
 use crate::error::EtcdResult;
 use crate::server::EtcdServer;
 
@@ -41,7 +41,8 @@ impl EtcdServer {
     async fn propose(&self, who: &str, change: Change) -> EtcdResult<Answer> {
         let scope = self.scope()?;
         let only_deletes = only_deletes(&change);
-        decode_answer(scope.propose(by(who, change), only_deletes).await?)
+        let reply = scope.propose(by(who, change), only_deletes).await?;
+        self.decode_write(&scope, reply).await
     }
 
     /// The expected size of the response to a write, by the rows as they are applied here.

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use quorate_etcd::log::answer::Answer;
 use quorate_etcd::log::command::Command as Change;
-use quorate_etcd::{EtcdRefusal, KeyBounds, api, log};
+use quorate_etcd::{EtcdRefusal, KeyAccess, KeyBounds, api, log};
 use quorate_raft_store::runtime::random_up_to;
 
 use super::expiry::RenewOutcome;
@@ -126,8 +126,13 @@ impl EtcdServer {
     ///
     /// # Errors
     /// The disk failed.
-    pub fn lease_keeps_to(&self, id: i64, bounds: &KeyBounds) -> EtcdResult<bool> {
-        self.read(|rows| quorate_etcd::lease_keeps_to(rows, id, bounds))
+    pub fn lease_keeps_to(
+        &self,
+        id: i64,
+        bounds: &KeyBounds,
+        access: KeyAccess,
+    ) -> EtcdResult<bool> {
+        self.read(|rows| quorate_etcd::lease_keeps_to(rows, id, bounds, access))
     }
 
     /// How long a lease lives yet, in whole seconds, and which keys it has if they are asked for; -1 when there is no

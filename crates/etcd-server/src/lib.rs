@@ -4,9 +4,11 @@
 //! read uses the state that this replica has applied; a linearizable read first waits for the commit index.
 
 mod activity;
+mod auth;
 mod command;
 mod error;
 mod expiry;
+pub mod files;
 mod history;
 mod import;
 mod inspect;
@@ -16,6 +18,7 @@ mod loops;
 mod maintenance;
 mod metrics;
 mod queue;
+mod quotas;
 mod server;
 mod settings;
 mod snapshot;
@@ -23,12 +26,14 @@ mod txn;
 mod watch;
 
 pub use activity::{Activity, LeaseHolder, first_written, merge_activity};
+pub use auth::PASSWORD_BYTES_MAX;
 pub use command::change_as_leader;
 pub use error::{EtcdError, EtcdResult, client_status, no_leader, permission_denied};
 pub use import::IMPORTS_MAX;
 pub use inspect::{ENTRIES_MAX, KeyScope};
 pub use metrics::METRICS;
+pub use quotas::QuotaAlarms;
 pub use server::{EtcdServer, RANGES_MAX};
 pub use settings::EtcdSettings;
 pub use snapshot::EtcdSnapshotStream;
-pub use watch::{STREAM_WATCHES_MAX, WatchAnswers};
+pub use watch::{STREAM_WATCHES_MAX, WatchAnswers, WatchBounds};

@@ -3,3 +3,4 @@
 pub(crate) mod history;
 pub(crate) mod leases;
 pub(crate) mod quotas;
+pub(crate) mod token_key;

@@ -15,11 +15,6 @@ impl EtcdServer {
         self.read(quorate_etcd::head)
     }
 
-    /// The quotas that are in effect, with their usage.
-    pub(crate) fn quotas(&self) -> EtcdResult<Vec<log::Quota>> {
-        self.read(|rows| quorate_etcd::quotas(rows, &quorate_etcd::head(rows)?))
-    }
-
     /// The header for answers that this replica makes from its own rows.
     pub(super) fn header(&self) -> EtcdResult<api::ResponseHeader> {
         Ok(api::ResponseHeader {

@@ -6,16 +6,19 @@ use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use arc_swap::{ArcSwap, ArcSwapOption};
+use parking_lot::Mutex;
 use quorate_etcd::Rows;
 use quorate_leadership::{ApiError, Epoch, Loops, Node, Subsystem};
 use quorate_meta::command::Command;
-use quorate_meta::pb;
+use quorate_meta::{RejectReason, pb};
 use quorate_raft_store::ReadView;
 use quorate_raft_store::runtime::run_blocking;
 use quorate_replica::machine::{EtcdRows, UncachedRows};
 use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::time::Instant;
 
 use crate::activity::Activity;
+use crate::auth::Logins;
 use crate::error::EtcdResult;
 use crate::expiry::Lessor;
 use crate::history::HistorySignals;
@@ -38,6 +41,7 @@ pub struct EtcdServer {
     ranges: Semaphore,
     pub(crate) queues: Queues,
     activity: Activity,
+    pub(crate) logins: Logins,
     pub(crate) usage: UsageCounts,
     /// The most bytes of history that the members' disks can take.
     pub(crate) history_bytes_fitting: AtomicU64,
@@ -50,6 +54,8 @@ pub(crate) struct Scope {
     pub(crate) leases: Lessor,
     /// Connects the loop that deletes history with the requests that wait for it.
     pub(crate) history: HistorySignals,
+    /// When a quota last rejected a write.
+    pub(crate) quota_rejected: Mutex<Option<Instant>>,
 }
 
 impl Scope {
@@ -74,11 +80,13 @@ impl Subsystem for EtcdServer {
             epoch: epoch.clone(),
             leases: Lessor::new(lease_clock.clone()),
             history: HistorySignals::default(),
+            quota_rejected: Mutex::default(),
         });
         self.scope.store(Some(scope.clone()));
         loops.add("etcd-leases", &self, &scope, loops::leases::run);
         loops.add("etcd-history", &self, &scope, loops::history::run);
         loops.add("etcd-quotas", &self, &scope, loops::quotas::run);
+        loops.add("etcd-token-key", &self, &scope, loops::token_key::run);
     }
 
     fn end_epoch(&self) {
@@ -96,6 +104,7 @@ impl EtcdServer {
             ranges: Semaphore::new(RANGES_MAX),
             queues: Queues::default(),
             activity: Activity::default(),
+            logins: Logins::default(),
             usage: UsageCounts::default(),
             history_bytes_fitting: AtomicU64::new(u64::MAX),
         })
@@ -104,6 +113,17 @@ impl EtcdServer {
     /// What the clients of this replica do.
     pub fn activity(&self) -> &Activity {
         &self.activity
+    }
+
+    /// Fails unless every member supports a feature level.
+    pub(crate) fn require_level(&self, level: u32, feature: &str) -> Result<(), ApiError> {
+        if self.node.state().feature_level() >= level {
+            return Ok(());
+        }
+        let problem = format!(
+            "{feature} are not available until every replica supports them; upgrade the older replicas"
+        );
+        Err(ApiError::Rejected(RejectReason::IllegalState, problem))
     }
 
     /// Replaces the settings.

@@ -22,6 +22,14 @@ pub struct EtcdSettings {
     pub progress_interval: Duration,
     /// Most bytes of the keys and values under each of these prefixes. The empty prefix covers all keys.
     pub quotas: BTreeMap<String, u64>,
+    /// Whether MVCC history counts toward the quota of all keys.
+    pub quota_counts_history: bool,
+    /// The bcrypt cost of new password hashes.
+    pub bcrypt_cost: u32,
+    /// How long a user's token stays valid on a replica that does not see it.
+    pub token_ttl: Duration,
+    /// How long a user's token is valid at most.
+    pub token_lifetime: Option<Duration>,
 }
 
 impl Default for EtcdSettings {
@@ -34,6 +42,10 @@ impl Default for EtcdSettings {
             history_revisions: 0,
             progress_interval: Duration::from_secs(600),
             quotas: BTreeMap::new(),
+            quota_counts_history: false,
+            bcrypt_cost: 10,
+            token_ttl: Duration::from_secs(300),
+            token_lifetime: None,
         }
     }
 }

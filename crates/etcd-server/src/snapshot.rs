@@ -1,4 +1,4 @@
-//! Exports the current keys and leases in etcd's snapshot format, for `etcdctl snapshot restore`.
+//! Exports the current keys, leases, users and roles in etcd's snapshot format, for `etcdctl snapshot restore`.
 //!
 //! etcd orders keys by mod revision, so they are sorted first. Large values are not read until they are sent.
 //! Everything is read from one consistent view of the state.
@@ -10,8 +10,12 @@ use std::io::{self, Write};
 use futures::StreamExt;
 use futures::stream::BoxStream;
 use prost::Message;
-use quorate_bbolt::{Sorted, Sorter, Writer};
-use quorate_etcd::bucket::{BUCKETS, COMPACTED, ChangeKey, KEYS, LEASES, META};
+use quorate_bbolt::{Scratch, Sorted, Sorter, Writer};
+use quorate_etcd::bucket::{
+    APPLIED_INDEX, AUTH, AUTH_ENABLED, AUTH_REVISION, BUCKETS, COMPACTED, ChangeKey, KEYS, LEASES,
+    MEMBERS, META, ROLES, USERS,
+};
+use quorate_etcd::log::Auth;
 use quorate_etcd::{EtcdRefusal, KeyRow, KeyValue, Rows, StoredLease, api};
 use quorate_replica::machine::EtcdRows;
 use sha2::{Digest, Sha256};
@@ -19,6 +23,7 @@ use tokio::sync::mpsc;
 use tonic::Status;
 
 use super::EtcdResult;
+use crate::files::{EtcdMember, FIRST_INDEX};
 use crate::server::EtcdServer;
 use quorate_leadership::ApiError;
 use quorate_leadership::snapshots::with_stall_timeout;
@@ -67,7 +72,7 @@ fn unheard() -> io::Error {
 }
 
 fn send(rows: &dyn Rows, sorter: Sorter, listener: &Listener) -> io::Result<()> {
-    let mut contents = Contents::read(rows, sorter, listener)?;
+    let mut contents = Contents::read(rows, sorter, || !listener.is_closed())?;
     let layout = quorate_bbolt::measure(|file| contents.fill(file))?;
     let mut messages = Messages {
         listener,
@@ -79,6 +84,19 @@ fn send(rows: &dyn Rows, sorter: Sorter, listener: &Listener) -> io::Result<()> 
     messages.end()
 }
 
+/// Writes the database of an etcd member. `scratch` opens temporary files.
+pub(crate) fn write_database(
+    rows: &dyn Rows,
+    member: &EtcdMember,
+    scratch: Scratch,
+    out: &mut impl Write,
+) -> io::Result<()> {
+    let mut contents = Contents::read(rows, Sorter::new(SORTED_BYTES, scratch), || true)?;
+    contents.member = Some(member);
+    let layout = quorate_bbolt::measure(|file| contents.fill(file))?;
+    quorate_bbolt::write(&layout, out, |file| contents.fill(file))
+}
+
 /// What goes into the file.
 struct Contents<'a> {
     rows: &'a dyn Rows,
@@ -87,12 +105,19 @@ struct Contents<'a> {
     keys: Sorted,
     /// Seconds that each lease was granted, by its id as it is stored.
     leases: BTreeMap<[u8; 8], i64>,
+    auth: Auth,
+    /// The member, if the file is its database instead of a snapshot.
+    member: Option<&'a EtcdMember>,
 }
 
 impl<'a> Contents<'a> {
-    fn read(rows: &'a dyn Rows, mut sorter: Sorter, listener: &Listener) -> io::Result<Self> {
+    fn read(
+        rows: &'a dyn Rows,
+        mut sorter: Sorter,
+        is_wanted: impl Fn() -> bool,
+    ) -> io::Result<Self> {
         quorate_etcd::each_present(rows, |row| {
-            if listener.is_closed() {
+            if !is_wanted() {
                 return Err(unheard());
             }
             let revision = row.metadata()?.mod_revision.to_be_bytes();
@@ -103,6 +128,8 @@ impl<'a> Contents<'a> {
             rows,
             revision: quorate_etcd::head(rows)?.revision,
             keys: sorter.finish(),
+            auth: quorate_etcd::auth::read(rows)?,
+            member: None,
             leases: leases
                 .map(|(id, lease)| (id.to_be_bytes(), lease.ttl_seconds))
                 .collect(),
@@ -116,7 +143,33 @@ impl<'a> Contents<'a> {
             match bucket {
                 KEYS => self.fill_keys(file)?,
                 LEASES => self.fill_leases(file)?,
+                // Without users, etcd creates these entries itself.
+                AUTH if self.auth.revision > 1 => {
+                    file.put(AUTH_ENABLED.as_bytes(), &[self.auth.enabled.into()])?;
+                    file.put(AUTH_REVISION.as_bytes(), &self.auth.revision.to_be_bytes())?;
+                }
+                ROLES => self
+                    .auth
+                    .roles
+                    .iter()
+                    .try_for_each(|role| file.put(&role.name, &role.encode_to_vec()))?,
+                USERS => self
+                    .auth
+                    .users
+                    .iter()
+                    .try_for_each(|user| file.put(&user.name, &user.encode_to_vec()))?,
+                MEMBERS => {
+                    if let Some(member) = self.member {
+                        file.put(
+                            format!("{:x}", member.id).as_bytes(),
+                            &serde_json::to_vec(member)?,
+                        )?;
+                    }
+                }
                 META => {
+                    if self.member.is_some() {
+                        file.put(APPLIED_INDEX.as_bytes(), &FIRST_INDEX.to_be_bytes())?;
+                    }
                     let newest = self.newest(false).encode();
                     for name in COMPACTED {
                         file.put(name.as_bytes(), &newest)?;

@@ -16,7 +16,7 @@ use quorate_meta::command::Command;
 use quorate_meta::pb;
 use quorate_raft_store::runtime::run_blocking;
 
-use crate::command::{decode_answer, odd_answer};
+use crate::command::odd_answer;
 use crate::error::EtcdResult;
 use crate::kv::only_deletes;
 use crate::server::EtcdServer;
@@ -61,7 +61,7 @@ impl EtcdServer {
         });
         let reply = scope.propose(command, only_deletes).await?;
         if !reply.etcd.is_empty() {
-            return match decode_answer(reply)? {
+            return match self.decode_write(&scope, reply).await? {
                 Answer::Txn(response) => Ok(response),
                 _ => Err(odd_answer()),
             };

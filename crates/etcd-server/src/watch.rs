@@ -19,7 +19,7 @@ use quorate_etcd::{
     CompactedError, Event, KeyBounds, Rows, WatchAnswer, WatchedKeys, api, watched_events_after,
 };
 use quorate_rpc::WatchShare;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{mpsc, oneshot, watch};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 
@@ -34,6 +34,25 @@ pub use stream::STREAM_WATCHES_MAX;
 
 /// The answers of a stream of watches.
 pub type WatchAnswers = BoxStream<'static, Result<WatchAnswer, Status>>;
+
+/// The keys that a client may watch. They change with its user's permissions.
+pub struct WatchBounds {
+    /// Returns the current bounds if they may differ from those that it returned last.
+    pub refresh: Box<dyn FnMut() -> Option<KeyBounds> + Send + Sync>,
+    /// Signals that `refresh` has news.
+    pub changes: Option<watch::Receiver<()>>,
+}
+
+impl From<KeyBounds> for WatchBounds {
+    /// Bounds that never change.
+    fn from(bounds: KeyBounds) -> Self {
+        let mut bounds = Some(bounds);
+        Self {
+            refresh: Box::new(move || bounds.take()),
+            changes: None,
+        }
+    }
+}
 
 /// Reads past changes from the rows.
 trait EventSource: Send + Sync {
@@ -92,7 +111,7 @@ impl EtcdServer {
         requests: impl Stream<Item = Result<api::WatchRequest, Status>> + Send + 'static,
         caught_up: impl Fn() -> BoxFuture<'static, Result<(), Status>> + Send + Sync + 'static,
         header: impl Fn(i64) -> api::ResponseHeader + Send + Sync + 'static,
-        bounds: KeyBounds,
+        bounds: impl Into<WatchBounds>,
         share: WatchShare,
         client: String,
     ) -> WatchAnswers {

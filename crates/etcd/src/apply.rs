@@ -5,12 +5,12 @@ use std::io;
 use crate::compare::LOOKS_MAX;
 use crate::draft::Draft;
 use crate::emptied::Emptied;
-use crate::log::{self, Answer, Done, answer, command};
+use crate::log::{self, Answer, Done, NoSpace, answer, command};
 use crate::pb::mvccpb::Event;
 use crate::ranges::CheapReads;
 use crate::refusal::{DecideError, DecideResult, EtcdRefusal};
 use crate::rows::{Rows, StoreWrite, damaged};
-use crate::{delete, history, import, lease, put, quota, txn};
+use crate::{auth, delete, history, import, lease, put, quota, txn};
 
 /// How changes are written. Rows of both layouts can be read.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -137,6 +137,14 @@ fn carry_out(
     if is_clients && draft.head.is_closed {
         return Err(EtcdRefusal::Closed.into());
     }
+    let adds_data = match command {
+        Command::Put(_) | Command::Grant(_) => true,
+        Command::Txn(request) => !txn::puts_nothing(request),
+        _ => false,
+    };
+    if adds_data && draft.head.no_space() == NoSpace::Manual {
+        return Err(EtcdRefusal::NoSpace.into());
+    }
     let answer = match command {
         Command::Put(request) => Answer::Put(put::put(draft, request)?),
         Command::DeleteRange(request) => {
@@ -150,7 +158,7 @@ fn carry_out(
             }
             let answer = txn::txn(draft, rules.looks_max(), &mut ranges, request)?;
             if ranges.has_left_out() {
-                return check_quotas(draft).map(|()| None);
+                return check_quotas(draft, adds_data).map(|()| None);
             }
             Answer::Txn(answer)
         }
@@ -173,18 +181,25 @@ fn carry_out(
             quota::set(draft, quotas)?;
             done(draft)
         }
+        Command::Auth(change) => {
+            auth::change(draft, change)?;
+            done(draft)
+        }
+        Command::SetAlarm(alarm) => {
+            quota::set_alarm(&mut draft.head, alarm);
+            done(draft)
+        }
     };
     if is_clients {
-        check_quotas(draft)?;
+        check_quotas(draft, adds_data)?;
     }
     Ok(Some(answer))
 }
 
-fn check_quotas(draft: &Draft<'_>) -> DecideResult<()> {
-    match draft.quotas.is_exceeded() {
-        true => Err(EtcdRefusal::QuotaExceeded.into()),
-        false => Ok(()),
-    }
+fn check_quotas(draft: &Draft<'_>, adds_data: bool) -> DecideResult<()> {
+    // A deletion adds history, but must succeed: it is the way out. So must a lease without keys.
+    let adds_history = adds_data && draft.changes() > 0;
+    Ok(draft.quotas.check(&draft.head, adds_history)?)
 }
 
 fn done(draft: &Draft<'_>) -> answer::Answer {

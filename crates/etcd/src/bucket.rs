@@ -3,13 +3,13 @@
 /// The names of all buckets, in their order. An etcd expects each of them, even if it is empty.
 pub const BUCKETS: [&str; 10] = [
     "alarm",
-    "auth",
-    "authRoles",
-    "authUsers",
+    AUTH,
+    ROLES,
+    USERS,
     "cluster",
     KEYS,
     LEASES,
-    "members",
+    MEMBERS,
     "members_removed",
     META,
 ];
@@ -17,6 +17,27 @@ pub const BUCKETS: [&str; 10] = [
 pub const KEYS: &str = "key";
 /// The bucket with a [`StoredLease`](crate::StoredLease) for each lease, by its id as a big-endian number.
 pub const LEASES: &str = "lease";
+/// The bucket with [`AUTH_ENABLED`] and [`AUTH_REVISION`].
+pub const AUTH: &str = "auth";
+
+/// One byte, which is 1 if authentication is enabled.
+pub const AUTH_ENABLED: &str = "authEnabled";
+
+/// A big-endian number.
+pub const AUTH_REVISION: &str = "authRevision";
+
+/// The bucket with a [`Role`](crate::pb::authpb::Role) for each role, by name.
+pub const ROLES: &str = "authRoles";
+
+/// The bucket with a [`User`](crate::pb::authpb::User) for each user, by name.
+pub const USERS: &str = "authUsers";
+
+/// The bucket with a JSON object for each member, by its ID in hexadecimal.
+pub const MEMBERS: &str = "members";
+
+/// Where [`META`] has the index of the last applied Raft entry, as a big-endian number.
+pub const APPLIED_INDEX: &str = "consistent_index";
+
 /// The bucket that tells of the store as a whole.
 pub const META: &str = "meta";
 /// Where it has the compacted revision, as a [`ChangeKey`]: when history was deleted up to there, and when that began.

@@ -76,6 +76,11 @@ impl<'a> Draft<'a> {
         Ok(())
     }
 
+    /// The log's time of the changes.
+    pub(crate) fn at_ms(&self) -> u64 {
+        self.changes.at_ms
+    }
+
     /// Number of changes so far.
     pub(crate) fn changes(&self) -> usize {
         self.changes.len()

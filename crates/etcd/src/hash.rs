@@ -4,6 +4,7 @@ use std::io;
 
 use prost::Message;
 
+use crate::KeyValue;
 use crate::key_range::KeyRange;
 use crate::refusal::EtcdRefusal;
 use crate::rows::{Rows, VisibleRows};
@@ -41,9 +42,7 @@ pub fn hash(rows: &dyn Rows, revision: i64) -> io::Result<Result<KeysHash, EtcdR
     // A sum, because the keys come in any order.
     let mut sum = 0_u32;
     each_at(rows, &KeyRange::all(), revision, |row| {
-        let key = row.whole()?.encode_to_vec();
-        let [a, b, c, d, ..] = *blake3::hash(&key).as_bytes();
-        sum = sum.wrapping_add(u32::from_le_bytes([a, b, c, d]));
+        sum = sum.wrapping_add(key_hash(&row.whole()?));
         Ok(())
     })?;
     Ok(Ok(KeysHash {
@@ -51,4 +50,10 @@ pub fn hash(rows: &dyn Rows, revision: i64) -> io::Result<Result<KeysHash, EtcdR
         revision,
         compacted,
     }))
+}
+
+/// One key's share of [`hash`], which is the wrapping sum of them.
+pub fn key_hash(kv: &KeyValue) -> u32 {
+    let [a, b, c, d, ..] = *blake3::hash(&kv.encode_to_vec()).as_bytes();
+    u32::from_le_bytes([a, b, c, d])
 }

@@ -55,13 +55,19 @@ pub fn outdated(rows: &dyn Rows, keep: &HistoryRetention) -> io::Result<Option<i
         return Ok(None);
     }
     let mut too_much = head.past_bytes.saturating_sub(keep.bytes_max);
+    let undated_ms = first_time_after(rows, &head)?;
     let mut last = 0;
     let mut left = ROWS_LOOKED_AT;
     let from = row_key::changes_from(head.compacted);
     scan(rows, &from, &row_key::changes_end(), |at, row| {
         let changes: Changes = decode(row)?;
         let revision = row_key::changes_revision(at).ok_or_else(|| odd_key(at))?;
-        let is_kept = changes.at_ms >= keep.oldest_ms && revision >= keep.oldest_revision;
+        let at_ms = if revision <= head.undated {
+            undated_ms
+        } else {
+            changes.at_ms
+        };
+        let is_kept = at_ms >= keep.oldest_ms && revision >= keep.oldest_revision;
         if left == 0 || (is_kept && too_much == 0) {
             return Ok(ControlFlow::Break(()));
         }
@@ -73,6 +79,19 @@ pub fn outdated(rows: &dyn Rows, keep: &HistoryRetention) -> io::Result<Option<i
     // A compacted revision keeps its own changes, so compact to the next one, if there is one.
     let revision = last.saturating_add(1).min(head.revision);
     Ok((last > 0 && revision > head.compacted).then_some(revision))
+}
+
+/// The time that counts for history that was imported without one: that of the next change, if there is any yet.
+fn first_time_after(rows: &dyn Rows, head: &Head) -> io::Result<u64> {
+    let mut at_ms = u64::MAX;
+    if head.undated > 0 && head.undated >= head.compacted {
+        let from = row_key::changes_from(head.undated + 1);
+        scan(rows, &from, &row_key::changes_end(), |_, row| {
+            at_ms = decode::<Changes>(row)?.at_ms;
+            Ok(ControlFlow::Break(()))
+        })?;
+    }
+    Ok(at_ms)
 }
 
 /// Whether `Trim` has no work left.

@@ -24,6 +24,9 @@ pub(crate) fn import(draft: &mut Draft<'_>, import: &Import) -> DecideResult<()>
     }
     let was_closed = draft.head.is_closed;
     open_or_close(draft, import)?;
+    if let Some(auth) = &import.auth {
+        crate::auth::replace(draft, auth)?;
+    }
     let order = import.revision.cmp(&draft.head.revision);
     match (import.events.is_empty(), order) {
         (true, Ordering::Less) => check_keys(draft, import)?,
@@ -153,6 +156,9 @@ fn import_events(draft: &mut Draft<'_>, import: &Import) -> DecideResult<()> {
     }
     import_leases(draft, import)?;
     draft.continue_at(import.revision);
+    if draft.at_ms() == 0 {
+        draft.head.undated = import.revision;
+    }
     for event in &import.events {
         let kv = event.kv.clone().unwrap_or_default();
         if kv.key.is_empty() || kv.mod_revision != import.revision {

@@ -8,8 +8,8 @@ use prost::Message;
 
 use crate::api::{LeaseGrantRequest, LeaseGrantResponse, LeaseRevokeRequest, LeaseRevokeResponse};
 use crate::draft::{Draft, Many};
-use crate::key_bounds::KeyBounds;
-use crate::key_range::behind;
+use crate::key_bounds::{KeyAccess, KeyBounds};
+
 use crate::log::Lease;
 use crate::refusal::{DecideResult, EtcdRefusal};
 use crate::rows::{Rows, VisibleRows, decode, scan};
@@ -55,7 +55,12 @@ pub fn lease_keys(rows: &dyn Rows, id: i64) -> io::Result<Vec<Bytes>> {
 
 /// Whether all keys of a lease are within these bounds. Keys that a tombstone hides count, too, until they are moved:
 /// so this reads few rows, however many keys there are.
-pub fn lease_keeps_to(rows: &dyn Rows, id: i64, bounds: &KeyBounds) -> io::Result<bool> {
+pub fn lease_keeps_to(
+    rows: &dyn Rows,
+    id: i64,
+    bounds: &KeyBounds,
+    access: KeyAccess,
+) -> io::Result<bool> {
     if bounds.is_all() {
         return Ok(true);
     }
@@ -70,10 +75,10 @@ pub fn lease_keeps_to(rows: &dyn Rows, id: i64, bounds: &KeyBounds) -> io::Resul
         let Some(key) = next else {
             return Ok(true);
         };
-        let Some(prefix) = bounds.prefix_of(&key) else {
+        let Some(end) = bounds.permitted_until(&key, access) else {
             return Ok(false);
         };
-        match behind(prefix) {
+        match end {
             Some(key) => from = row_key::leased(id, &key),
             None => return Ok(true),
         }

@@ -7,11 +7,13 @@
 //! * [`apply()`] executes a Raft command; [`check()`] rejects invalid requests beforehand.
 //! * [`range()`] and [`read_txn`] serve reads; [`events_after`] returns historical events for watches.
 //! * [`outdated`] determines which history can be compacted.
+//! * [`auth`] has users, roles and their tokens.
 //! * [`Candidate`] is a contender for a lock or an election.
 //! * [`bucket`] and [`each_present`] support etcd's own file format.
 //! * [`inspect`] and [`prefix_sizes`] describe the keyspace for operators.
 
 mod apply;
+pub mod auth;
 pub mod bucket;
 mod candidate;
 mod candidate_queue;
@@ -69,16 +71,16 @@ pub use compare::COMPARED_KEYS_MAX;
 pub use contradictions::contradictions;
 pub use counts::RangeCounts;
 pub use events::{CompactedError, events_after};
-pub use hash::{KeysHash, hash};
+pub use hash::{KeysHash, hash, key_hash};
 pub use history::{HistoryRetention, is_trimmed, outdated};
-pub use key_bounds::{KeyBounds, NamesKeys};
+pub use key_bounds::{KeyAccess, KeyBounds, NamesKeys};
 pub use key_range::KeyRange;
 pub use lease::{lease, lease_keeps_to, lease_keys, leases};
 pub use observer::{Observed, Observer};
 pub use pb::leasepb::Lease as StoredLease;
 pub use pb::mvccpb::{Event, KeyValue};
 pub use present::{deleted_by, each_present};
-pub use quota::{QUOTAS_MAX, quotas};
+pub use quota::{QUOTAS_MAX, counted_bytes, quotas};
 pub use range::range;
 pub use refusal::EtcdRefusal;
 pub use response_size::{ReturnsKeys, response_bytes};

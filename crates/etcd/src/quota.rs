@@ -1,11 +1,12 @@
-//! Quotas: limits on the bytes of the keys and values under a prefix. History does not count.
+//! Quotas: limits on the bytes of the keys and values under a prefix.
 
 use std::io;
 use std::ops::ControlFlow;
 
 use crate::draft::Draft;
 use crate::key_range::{KeyRange, behind};
-use crate::log::{Head, Quota, Quotas};
+use crate::log::{Head, NoSpace, Quota, Quotas, SetAlarm};
+use crate::refusal::EtcdRefusal;
 use crate::row_key;
 use crate::rows::{Rows, decode};
 use crate::versions::each_live;
@@ -20,6 +21,26 @@ pub fn quotas(rows: &dyn Rows, head: &Head) -> io::Result<Vec<Quota>> {
     }
     let row = rows.get(&row_key::quotas())?.unwrap_or_default();
     Ok(decode::<Quotas>(&row[..])?.quotas)
+}
+
+/// The bytes that count toward a quota's limit.
+pub fn counted_bytes(quota: &Quota, head: &Head) -> u64 {
+    let history = if quota.counts_history {
+        head.past_bytes
+    } else {
+        0
+    };
+    quota.used_bytes.saturating_add(history)
+}
+
+/// Raises or clears the alarm NOSPACE.
+pub(crate) fn set_alarm(head: &mut Head, alarm: &SetAlarm) {
+    match (head.no_space(), alarm.no_space()) {
+        (NoSpace::Quota | NoSpace::Manual, NoSpace::Quota) => {}
+        (_, NoSpace::None) if alarm.member != head.no_space_member => {}
+        (_, NoSpace::None) => (head.no_space, head.no_space_member) = (0, 0),
+        (_, raised) => (head.no_space, head.no_space_member) = (raised.into(), alarm.member),
+    }
 }
 
 /// Counts the bytes of the present keys with a prefix, and of their values.
@@ -70,10 +91,20 @@ impl QuotaUsage {
         }
     }
 
-    /// Whether a prefix has grown and is above its limit. So a prefix that is above a lowered limit can shrink.
-    pub(crate) fn is_exceeded(&self) -> bool {
-        let mut pairs = self.quotas.iter().zip(&self.written);
-        pairs.any(|(now, before)| now.used_bytes > now.limit_bytes.max(before.used_bytes))
+    /// Rejects a command after which a prefix has grown and is above its limit. So a prefix that is above a lowered
+    /// limit can shrink.
+    pub(crate) fn check(&self, head: &Head, adds_history: bool) -> Result<(), EtcdRefusal> {
+        for (now, before) in self.quotas.iter().zip(&self.written) {
+            let has_grown =
+                now.used_bytes > before.used_bytes || (now.counts_history && adds_history);
+            if has_grown && counted_bytes(now, head) > now.limit_bytes {
+                return Err(match now.prefix.is_empty() {
+                    true => EtcdRefusal::NoSpace,
+                    false => EtcdRefusal::QuotaExceeded,
+                });
+            }
+        }
+        Ok(())
     }
 
     /// The quotas, if they have changed.

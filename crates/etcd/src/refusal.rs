@@ -43,10 +43,44 @@ pub enum EtcdRefusal {
     TooManyKeys = 40,
     /// The keys under a prefix would be larger than its quota.
     QuotaExceeded = 41,
+    /// The quota of all keys would be exceeded, or an operator has activated NOSPACE.
+    NoSpace = 42,
+    /// Authentication cannot be enabled without the user `root`.
+    RootUserMissing = 43,
+    /// Authentication cannot be enabled unless the user `root` has the role `root`.
+    RootRoleMissing = 44,
+    /// The name of a new user is taken.
+    UserExists = 45,
+    /// A new user has no name, or a request has no user.
+    UserEmpty = 46,
+    /// No such user.
+    UserNotFound = 47,
+    /// The name of a new role is taken.
+    RoleExists = 48,
+    /// A new role has no name.
+    RoleEmpty = 49,
+    /// No such role.
+    RoleNotFound = 50,
+    /// The user does not have the role that is to be revoked.
+    RoleNotGranted = 51,
+    /// A grant without a permission.
+    PermissionNotGiven = 52,
+    /// The role does not have the permission that is to be revoked.
+    PermissionNotGranted = 53,
+    /// The change would lock out `root`, or grants an empty range.
+    InvalidAuthChange = 54,
+    /// Users and roles would exceed [`crate::auth::AUTH_BYTES_MAX`].
+    AuthTooLarge = 55,
+    /// The user name or the password is wrong.
+    AuthFailed = 56,
+    /// A user tries to log in while authentication is disabled.
+    AuthNotEnabled = 57,
+    /// A password was given for a user that has none.
+    NoPasswordUser = 58,
 }
 
 /// In the order of their numbers.
-const ALL: [EtcdRefusal; 18] = [
+const ALL: [EtcdRefusal; 35] = [
     EtcdRefusal::EmptyKey,
     EtcdRefusal::KeyNotFound,
     EtcdRefusal::ValueProvided,
@@ -65,6 +99,23 @@ const ALL: [EtcdRefusal; 18] = [
     EtcdRefusal::AnswerTooLarge,
     EtcdRefusal::TooManyKeys,
     EtcdRefusal::QuotaExceeded,
+    EtcdRefusal::NoSpace,
+    EtcdRefusal::RootUserMissing,
+    EtcdRefusal::RootRoleMissing,
+    EtcdRefusal::UserExists,
+    EtcdRefusal::UserEmpty,
+    EtcdRefusal::UserNotFound,
+    EtcdRefusal::RoleExists,
+    EtcdRefusal::RoleEmpty,
+    EtcdRefusal::RoleNotFound,
+    EtcdRefusal::RoleNotGranted,
+    EtcdRefusal::PermissionNotGiven,
+    EtcdRefusal::PermissionNotGranted,
+    EtcdRefusal::InvalidAuthChange,
+    EtcdRefusal::AuthTooLarge,
+    EtcdRefusal::AuthFailed,
+    EtcdRefusal::AuthNotEnabled,
+    EtcdRefusal::NoPasswordUser,
 ];
 
 impl EtcdRefusal {
@@ -75,6 +126,7 @@ impl EtcdRefusal {
 
     /// gRPC's status code.
     pub fn code(self) -> i32 {
+        const UNKNOWN: i32 = 2;
         const INVALID_ARGUMENT: i32 = 3;
         const NOT_FOUND: i32 = 5;
         const RESOURCE_EXHAUSTED: i32 = 8;
@@ -89,13 +141,31 @@ impl EtcdRefusal {
             | Self::DuplicateKey
             | Self::RequestTooLarge
             | Self::InvalidSort
-            | Self::TooManyKeys => INVALID_ARGUMENT,
+            | Self::TooManyKeys
+            | Self::UserEmpty
+            | Self::RoleEmpty
+            | Self::PermissionNotGiven
+            | Self::InvalidAuthChange
+            | Self::AuthFailed => INVALID_ARGUMENT,
             Self::Compacted | Self::FutureRevision | Self::LeaseTooLong | Self::AnswerTooLarge => {
                 OUT_OF_RANGE
             }
             Self::LeaseNotFound => NOT_FOUND,
-            Self::QuotaExceeded => RESOURCE_EXHAUSTED,
-            Self::LeaseExists | Self::ImportMismatch | Self::Closed => FAILED_PRECONDITION,
+            Self::NoPasswordUser => UNKNOWN,
+            Self::QuotaExceeded | Self::NoSpace => RESOURCE_EXHAUSTED,
+            Self::LeaseExists
+            | Self::ImportMismatch
+            | Self::Closed
+            | Self::RootUserMissing
+            | Self::RootRoleMissing
+            | Self::UserExists
+            | Self::UserNotFound
+            | Self::RoleExists
+            | Self::RoleNotFound
+            | Self::RoleNotGranted
+            | Self::PermissionNotGranted
+            | Self::AuthTooLarge
+            | Self::AuthNotEnabled => FAILED_PRECONDITION,
         }
     }
 
@@ -127,6 +197,27 @@ impl EtcdRefusal {
                 "the response would exceed 256 MiB; set a limit, or request keys only"
             }
             Self::TooManyKeys => "the transaction reads too many keys; use smaller or fewer ranges",
+            Self::NoSpace => "etcdserver: mvcc: database space exceeded",
+            Self::RootUserMissing => "etcdserver: root user does not exist",
+            Self::RootRoleMissing => "etcdserver: root user does not have root role",
+            Self::UserExists => "etcdserver: user name already exists",
+            Self::UserEmpty => "etcdserver: user name is empty",
+            Self::UserNotFound => "etcdserver: user name not found",
+            Self::RoleExists => "etcdserver: role name already exists",
+            Self::RoleEmpty => "etcdserver: role name is empty",
+            Self::RoleNotFound => "etcdserver: role name not found",
+            Self::RoleNotGranted => "etcdserver: role is not granted to the user",
+            Self::PermissionNotGiven => "etcdserver: permission not given",
+            Self::PermissionNotGranted => "etcdserver: permission is not granted to the role",
+            Self::InvalidAuthChange => "etcdserver: invalid auth management",
+            Self::AuthTooLarge => {
+                "users and roles are limited to 2 MiB in total; delete some, or grant prefixes instead of single keys"
+            }
+            Self::AuthFailed => "etcdserver: authentication failed, invalid user ID or password",
+            Self::AuthNotEnabled => "etcdserver: authentication is not enabled",
+            Self::NoPasswordUser => {
+                "auth: authentication failed, password was given for no password user"
+            }
             Self::QuotaExceeded => {
                 "the keys under this prefix would exceed its quota; delete some, or raise quorate.etcd.quotas"
             }

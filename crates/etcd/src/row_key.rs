@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 /// Table byte and name of each table. Numbers are never reused.
-pub const TABLES: [(u8, &str); 9] = [
+pub const TABLES: [(u8, &str); 10] = [
     (HEAD, "etcd store"),
     (LIVE, "etcd keys"),
     (PAST, "etcd keys of the past"),
@@ -13,6 +13,7 @@ pub const TABLES: [(u8, &str); 9] = [
     (TOMBSTONES, "etcd tombstones"),
     (VALUES, "etcd values"),
     (QUOTAS, "etcd quotas"),
+    (AUTH, "etcd users and roles"),
 ];
 
 /// [`crate::log::Head`]: one row.
@@ -33,9 +34,11 @@ const TOMBSTONES: u8 = 206;
 const VALUES: u8 = 207;
 /// [`crate::log::Quotas`]: one row.
 const QUOTAS: u8 = 208;
+/// [`crate::log::Auth`]: one row.
+const AUTH: u8 = 209;
 
 /// The rows of all tables are in this range.
-pub const ROWS: Range<&[u8]> = &[HEAD]..&[QUOTAS + 1];
+pub const ROWS: Range<&[u8]> = &[HEAD]..&[AUTH + 1];
 
 /// The tables whose rows tombstones change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -74,6 +77,10 @@ pub(crate) fn head() -> Vec<u8> {
 
 pub(crate) fn quotas() -> Vec<u8> {
     vec![QUOTAS]
+}
+
+pub(crate) fn auth() -> Vec<u8> {
+    vec![AUTH]
 }
 
 pub(crate) fn live(key: &[u8]) -> Vec<u8> {

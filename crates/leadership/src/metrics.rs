@@ -37,6 +37,15 @@ declare! {
         labels: [Label::known(&["reason"], || vec!["overload", "read-only"])],
     });
 
+    pub(crate) static PROPOSALS_FAILED: Counter = Counter::new(Metric {
+        name: "etcd_server_proposals_failed_total",
+        text: "Proposals that failed or whose outcome is unknown",
+        publisher: Publisher::ReplicaThatLed,
+        unit: "commands",
+        question: "Do writes fail because the leader changes or has no quorum?",
+        labels: [],
+    });
+
     pub(crate) static LEADER_READY_SECONDS: Histogram = Histogram::new(&SECONDS, Metric {
         name: "milvus_datacoord_leader_ready_seconds",
         text: "Seconds from winning an election to serving",

@@ -77,6 +77,8 @@ impl Kind {
 pub struct ProposeTimes {
     entries: AtomicU64,
     micros: AtomicU64,
+    /// Each waiting command holds a reference.
+    pending: Arc<()>,
 }
 
 impl ProposeTimes {
@@ -84,6 +86,11 @@ impl ProposeTimes {
         let micros = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
         self.entries.fetch_add(1, Ordering::Relaxed);
         self.micros.fetch_add(micros, Ordering::Relaxed);
+    }
+
+    /// The number of commands that wait for their outcome.
+    pub fn pending(&self) -> usize {
+        Arc::strong_count(&self.pending) - 1
     }
 
     /// The number of entries and their total latency.
@@ -197,12 +204,14 @@ impl Proposer {
                 ApiError::NotReady("this replica is stopping".into())
             }
         })?;
-        match tokio::time::timeout(self.timeout * 2, outcome).await {
+        let _pending = self.times.pending.clone();
+        let result = match tokio::time::timeout(self.timeout * 2, outcome).await {
             Ok(Ok(outcome)) => outcome,
             Ok(Err(_)) | Err(_) => Err(ApiError::Unknown(
                 "no result was received for the proposal; it may still be applied".into(),
             )),
-        }
+        };
+        result.inspect_err(|_| metrics::PROPOSALS_FAILED.increment(1))
     }
 
     /// Evaluates a command against the local state without proposing it. If the evaluation panics, only this request

@@ -128,6 +128,12 @@ pub const PEER_FORWARDING: u32 = 7;
 /// Level 7: the state records the cluster's origin, its backup target and the last verification.
 pub const KNOWN_BACKUP: u32 = 7;
 
+/// Level 7: the etcd keyspace has users and roles.
+pub const ETCD_AUTH: u32 = 7;
+
+/// Level 7: etcd's alarm NOSPACE is in the state, and the quota of all keys can count history.
+pub const ETCD_ALARMS: u32 = 7;
+
 /// A level that only a newer release supports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(

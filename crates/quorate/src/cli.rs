@@ -4,6 +4,7 @@ pub(crate) mod duration;
 mod environment;
 mod groups;
 mod habits;
+pub(crate) mod log;
 mod reach;
 pub mod tool;
 
@@ -14,6 +15,7 @@ use clap::error::ErrorKind;
 use clap::{Arg, CommandFactory, FromArgMatches, Parser, Subcommand};
 
 use crate::answer::{CommandOutput, OutputFormat};
+use crate::cli::log::LogSettings;
 use crate::cmd;
 use crate::context::{Context, Global};
 use crate::error::CliError;
@@ -176,11 +178,14 @@ impl Command {
         matches!(self, Self::Sidecar(_))
     }
 
-    /// The log level that applies without `QUORATE_LOG`; `None`: the command logs nothing.
-    pub(crate) fn log_level(&self) -> Option<&'static str> {
+    /// The log that applies without `QUORATE_LOG`; `None`: the command logs nothing.
+    pub(crate) fn log(&self) -> Option<LogSettings> {
         match self {
-            Self::Etcd(args) => args.log_level().or(Some("info")),
-            _ => self.serves().then_some("info"),
+            Self::Etcd(args) => Some(args.log()),
+            _ => self.serves().then_some(LogSettings {
+                level: "info",
+                is_json: false,
+            }),
         }
     }
 
@@ -382,7 +387,8 @@ fn variables() -> BTreeSet<OsString> {
 
 /// Sends the log to stderr: of a server from its `level` on, of other commands nothing, unless `QUORATE_LOG` says
 /// otherwise (`debug`, or `info,quorate_datanode=debug`, …).
-pub(crate) fn start_logging(level: Option<&str>) -> Result<(), CliError> {
+pub(crate) fn start_logging(settings: Option<LogSettings>) -> Result<(), CliError> {
+    let level = settings.map(|settings| settings.level);
     let serves = level.is_some();
     // openraft logs every message that a replica missed during a restart, with all its structures. Quorate itself logs
     // what ends a replica, and which peer does not answer.
@@ -402,11 +408,15 @@ pub(crate) fn start_logging(level: Option<&str>) -> Result<(), CliError> {
     if serves {
         quorate_runtime::stderr::write_in_background()?;
     }
-    tracing_subscriber::fmt()
+    let log = tracing_subscriber::fmt()
         .with_env_filter(filter)
-        .with_writer(|| quorate_runtime::stderr::Log)
-        .with_ansi(std::io::IsTerminal::is_terminal(&std::io::stderr()))
-        .init();
+        .with_writer(|| quorate_runtime::stderr::Log);
+    match settings.is_some_and(|settings| settings.is_json) {
+        true => log.event_format(log::EtcdJson).init(),
+        false => log
+            .with_ansi(std::io::IsTerminal::is_terminal(&std::io::stderr()))
+            .init(),
+    }
     Ok(())
 }
 

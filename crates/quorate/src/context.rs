@@ -119,7 +119,7 @@ pub(crate) fn endpoint(text: &str, port: u16) -> String {
     let has_port = place
         .rsplit_once(':')
         .is_some_and(|(host, _)| !host.ends_with(':'));
-    if has_port && !place.ends_with(']') {
+    if (has_port && !place.ends_with(']')) || quorate_rpc::socket::unix_path(place).is_some() {
         place.to_owned()
     } else {
         format!("{place}:{port}")

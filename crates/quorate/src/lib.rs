@@ -54,7 +54,7 @@ pub fn main(commit: Option<&'static str>) -> ExitCode {
         true => allocators::restart_with_settings(&words),
         false => Ok(()),
     };
-    if let Err(error) = cli::start_logging(args.command.log_level()) {
+    if let Err(error) = cli::start_logging(args.command.log()) {
         return error.report();
     }
     if let Err(error) = restarted {

@@ -34,4 +34,14 @@ declare! {
         question: "How long does it take to write and sync the durability marker? This is the disk's fsync latency",
         labels: [],
     });
+
+    /// The same time under etcd's name.
+    pub(crate) static ETCD_FSYNC_SECONDS: Histogram = Histogram::new(&SECONDS, Metric {
+        name: "etcd_disk_wal_fsync_duration_seconds",
+        text: "Latency of making Raft log writes durable, in seconds",
+        publisher: Publisher::Replica,
+        unit: "seconds",
+        question: "How slow is the disk? The same as `quorate_raft_log_witness_seconds`",
+        labels: [],
+    });
 }

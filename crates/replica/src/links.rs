@@ -21,6 +21,7 @@ use quorate_raft_store::{Member, MemberId};
 use quorate_rpc::PeerLink;
 use quorate_rpc::channel::ChannelOptions;
 use quorate_rpc::peer::{PeerCall, Route};
+use quorate_rpc::socket::unix_path;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tonic::{Code, Status};
@@ -98,7 +99,9 @@ impl GrpcLinks {
     /// The socket addresses at which members last responded, by their peer addresses. IP addresses are left out.
     pub fn resolved(&self) -> BTreeMap<String, SocketAddr> {
         let peers = self.peers().into_values();
-        let named = peers.filter(|peer| peer.address().parse::<SocketAddr>().is_err());
+        let named = peers.filter(|peer| {
+            peer.address().parse::<SocketAddr>().is_err() && unix_path(peer.address()).is_none()
+        });
         let known = named.filter_map(|peer| {
             let before = || self.0.settings.resolved.get(peer.address()).copied();
             Some((peer.address().to_owned(), peer.socket().or_else(before)?))
@@ -172,10 +175,10 @@ impl MemberLinks for GrpcLinks {
     }
 
     async fn accepts_connections(&self, member: MemberId, timeout: Duration) -> bool {
-        let Some(socket) = self.peer(member).and_then(|peer| peer.socket()) else {
+        let Some(peer) = self.peer(member).filter(|peer| peer.socket().is_some()) else {
             return false;
         };
-        let connecting = tokio::net::TcpStream::connect(socket);
+        let connecting = quorate_rpc::socket::connect(peer.address(), peer.socket());
         matches!(tokio::time::timeout(timeout, connecting).await, Ok(Ok(_)))
     }
 }

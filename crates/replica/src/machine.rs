@@ -23,6 +23,7 @@ use arc_swap::ArcSwap;
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use prost::Message;
+use quorate_etcd::auth::AuthStore;
 use quorate_etcd::log::command::Command as EtcdChange;
 use quorate_etcd::{FeatureRules, RangeCounts, log};
 use quorate_meta::command::{Command, CommandOutcome, encode_outcomes};
@@ -33,10 +34,11 @@ use quorate_meta::{feature, pb};
 use quorate_raft_store::runtime::run_blocking;
 use quorate_raft_store::types::term_of;
 use quorate_raft_store::{AppliedEntry, Commit, ReadView, RowChange, StateMachine};
+use tokio::sync::watch;
 
 use answers::TxnWaiters;
 use entry::{DecodedEntry, unreadable};
-use etcd::{first_deleted, rules_at, watch_revision};
+use etcd::{changes_auth, first_deleted, rules_at, watch_revision};
 use events::EventHub;
 use handoffs::Handoffs;
 use known_rows::KnownRows;
@@ -61,6 +63,9 @@ pub struct MetaMachine {
     wakes: Arc<Wakes>,
     checks: Arc<Checks>,
     tokens: ArcSwap<KnownTokens>,
+    /// etcd's users and roles, and a signal for each change of them.
+    auth: ArcSwap<AuthStore>,
+    auth_changes: watch::Sender<()>,
     pace: Arc<FollowerTime>,
     handoffs: Handoffs,
     events: Arc<EventHub>,
@@ -87,6 +92,8 @@ impl MetaMachine {
             wakes: Arc::default(),
             checks: Arc::default(),
             tokens: ArcSwap::default(),
+            auth: ArcSwap::default(),
+            auth_changes: watch::Sender::new(()),
             pace: Arc::default(),
             handoffs: Handoffs::default(),
             events: Arc::default(),
@@ -126,6 +133,21 @@ impl MetaMachine {
     /// Access tokens as applied so far.
     pub fn tokens(&self) -> arc_swap::Guard<Arc<KnownTokens>> {
         self.tokens.load()
+    }
+
+    /// etcd's users and roles as applied so far.
+    pub fn auth(&self) -> arc_swap::Guard<Arc<AuthStore>> {
+        self.auth.load()
+    }
+
+    /// Signals each change of [`auth`](Self::auth).
+    pub fn auth_changes(&self) -> watch::Receiver<()> {
+        self.auth_changes.subscribe()
+    }
+
+    fn set_auth(&self, auth: log::Auth) {
+        self.auth.store(Arc::new(self.auth.load().next(auth)));
+        self.auth_changes.send_replace(());
     }
 
     /// Recent changes of what readers load.
@@ -176,6 +198,7 @@ impl MetaMachine {
         let mut events = Vec::new();
         let mut handoffs = Vec::with_capacity(entries.len());
         let mut watched = Vec::new();
+        let mut auth = None;
         let (mut commands, mut rows) = (0, 0);
         let mut last = 0;
         for entry in entries {
@@ -211,6 +234,7 @@ impl MetaMachine {
                     let (now, rules) = (state.now(), rules_at(state.feature_level()));
                     let (answer, told, keys) = apart(&mut state, is_apart, || {
                         let applied = run.change_etcd(now, rules, &change)?;
+                        self.applied_counts.add_etcd(&applied.answer);
                         if is_apart && applied.answer.answer.is_none() {
                             self.answer_apart(&command.stamped, rules, &changes, &change, commit)?;
                         }
@@ -223,6 +247,9 @@ impl MetaMachine {
                         reply.etcd = answer.encode_to_vec().into();
                     }
                     watched.extend(told);
+                    if changes_auth(&change) {
+                        auth = Some(quorate_etcd::auth::read(&run)?);
+                    }
                     if let Some(first) = first_deleted(&change) {
                         let delta =
                             state.record_key_deletion(keys, first, deleter(&command.stamped));
@@ -247,6 +274,10 @@ impl MetaMachine {
             }
             last = log_id.index;
             handoffs.push((last, handed_off));
+        }
+        // Before the keys can be read, so that a revoked permission never shows what was written after it.
+        if let Some(auth) = auth {
+            self.set_auth(auth);
         }
         apart(&mut state, is_aside, || {
             run.commit(commit);
@@ -312,8 +343,10 @@ impl StateMachine for MetaMachine {
     ) -> io::Result<()> {
         let fresh = load(view)?;
         let etcd = quorate_etcd::head(&EtcdRows(view))?;
+        let auth = quorate_etcd::auth::read(&EtcdRows(view))?;
         self.checks.forget();
         let mut state = self.state.write();
+        self.set_auth(auth);
         swap()?;
         *self.known_rows.lock() = KnownRows::default();
         // Dropped after the lock, so that readers need not wait for it.

@@ -60,6 +60,17 @@ pub fn origin(extensions: &Extensions, headers: &HeaderMap) -> Option<CallOrigin
     Some(direct.origin)
 }
 
+/// Whether another replica has forwarded a call.
+pub fn is_forwarded(extensions: &Extensions, headers: &HeaderMap) -> bool {
+    let is_peer = match extensions.get::<Caller>() {
+        Some(caller) => caller.is_peer,
+        None => extensions
+            .get::<RelaySender>()
+            .is_some_and(|sender| sender.is_peer),
+    };
+    is_peer && headers.contains_key(headers::FORWARDED)
+}
+
 /// Writes the caller into the headers of a forwarded call, in place of what they claim.
 pub(crate) fn set_origin(headers: &mut HeaderMap, caller: Option<&Caller>) {
     headers.remove(headers::CALLER);

@@ -18,7 +18,7 @@ use crate::{json, proto, refusal};
 pub use milvus::OnMilvus;
 pub use route::Route;
 pub(crate) use route::{Found, find};
-pub(crate) use table::MISSING_SERVICES;
+
 use table::{CALLS, MISSING, PAGES, UNKNOWN, UNKNOWN_PAGE};
 
 /// How long a call may take when neither its caller nor its row says.
@@ -34,6 +34,17 @@ pub enum AnsweredBy {
     AnyReplica,
     /// The process that gets it, about itself: a replica, or a data node at its own port.
     Receiver,
+}
+
+/// Which of etcd's users may call a method while authentication is enabled.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Users {
+    /// Users with the role `root`.
+    Root,
+    /// Every user. The method checks the user's permissions, or needs none.
+    All,
+    /// Also clients without a user, unless `quorate.access.enabled` requires a role.
+    Anonymous,
 }
 
 /// What is known of a call.
@@ -63,6 +74,8 @@ pub struct Call {
     /// It reads and changes no other keys behind etcd's API than those that its caller's role is bound to. All other
     /// calls are closed to callers with such a role.
     pub keeps_bounds: bool,
+    /// Which of etcd's users may call it while authentication is enabled.
+    pub users: Users,
     /// Its caller may be slow to take the answer.
     pub has_slow_caller: bool,
     /// Its request has any number of messages, and its caller may take any time between two of them.
@@ -118,6 +131,10 @@ impl Call {
         match BY_PATH.get(path).copied() {
             Some(call) => call,
             None if is_missing(path) => &MISSING,
+            // A single check of etcd's, such as `/readyz/non_learner`.
+            None if let Some((page @ ("/readyz" | "/livez"), _)) = path.rsplit_once('/') => {
+                Self::to(page)
+            }
             None => &UNKNOWN,
         }
     }
@@ -162,14 +179,12 @@ pub(crate) fn split(path: &str) -> Option<(&str, &str)> {
     path.strip_prefix('/')?.rsplit_once('/')
 }
 
-/// Whether a path without a row names a service that is known: one of ours, or one of etcd's that is not served at all.
+/// Whether a path without a row names a service that exists.
 fn is_missing(path: &str) -> bool {
     split(path).is_some_and(|(service, _)| {
-        let mut missing = MISSING_SERVICES.iter();
-        missing.any(|missing| missing.name == service)
-            || proto::descriptor_pool()
-                .get_service_by_name(service)
-                .is_some()
+        proto::descriptor_pool()
+            .get_service_by_name(service)
+            .is_some()
     })
 }
 

@@ -3,6 +3,7 @@
 #[cfg(test)]
 mod tests;
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use http::Uri;
@@ -11,7 +12,9 @@ use tonic::transport::{Channel, Endpoint, Server};
 use tower::layer::util::{Identity, Stack};
 
 use crate::causes::with_causes;
+use crate::dialer;
 use crate::short_status::ShortLayer;
+use crate::socket::unix_path;
 use crate::tls::ClientTls;
 
 /// Longest address: a host name has 253 bytes, and a port follows.
@@ -109,6 +112,10 @@ pub enum ConnectError {
 pub async fn connect(address: &str, options: &ChannelOptions) -> Result<Channel, ConnectError> {
     let endpoint = endpoint(address, options)?;
     let connecting = match &options.tls {
+        _ if unix_path(address).is_some() => {
+            let connector = dialer::connector(address, None, options, Arc::default());
+            endpoint.connect_with_connector(connector).await
+        }
         None => endpoint.connect().await,
         Some(tls) => {
             let connector = tls.connector(options.connect_timeout);
@@ -123,7 +130,7 @@ pub async fn connect(address: &str, options: &ChannelOptions) -> Result<Channel,
 
 /// A connection that is opened by its first call, and again after it broke.
 pub fn connect_lazy(address: &str, options: &ChannelOptions) -> Result<Channel, ConnectError> {
-    Ok(lazy(&endpoint(address, options)?, options))
+    Ok(lazy(address, &endpoint(address, options)?, options))
 }
 
 /// Like [`connect_lazy`], but it sends pings only while requests are in flight. For a process with thousands of
@@ -133,7 +140,7 @@ pub fn connect_lazy_without_idle_pings(
     options: &ChannelOptions,
 ) -> Result<Channel, ConnectError> {
     let endpoint = endpoint(address, options)?.keep_alive_while_idle(false);
-    Ok(lazy(&endpoint, options))
+    Ok(lazy(address, &endpoint, options))
 }
 
 /// The flow control of a connection that carries the requests of many clients.
@@ -143,8 +150,10 @@ pub(crate) fn shared(endpoint: Endpoint) -> Endpoint {
         .initial_connection_window_size(SHARED_CONNECTION_WINDOW_BYTES)
 }
 
-pub(crate) fn lazy(endpoint: &Endpoint, options: &ChannelOptions) -> Channel {
+pub(crate) fn lazy(address: &str, endpoint: &Endpoint, options: &ChannelOptions) -> Channel {
     match &options.tls {
+        _ if unix_path(address).is_some() => endpoint
+            .connect_with_connector_lazy(dialer::connector(address, None, options, Arc::default())),
         None => endpoint.connect_lazy(),
         Some(tls) => endpoint.connect_with_connector_lazy(tls.connector(options.connect_timeout)),
     }
@@ -152,8 +161,20 @@ pub(crate) fn lazy(endpoint: &Endpoint, options: &ChannelOptions) -> Channel {
 
 pub(crate) fn endpoint(address: &str, options: &ChannelOptions) -> Result<Endpoint, ConnectError> {
     check_address(address)?;
+    // As in etcd, a socket that is named like `host:port` needs a certificate for that host.
+    let authority = match unix_path(address) {
+        Some(path)
+            if path
+                .parse::<http::uri::Authority>()
+                .is_ok_and(|name| name.port().is_some()) =>
+        {
+            path
+        }
+        Some(_) => "localhost",
+        None => address,
+    };
     let uri = |scheme| {
-        Uri::try_from(format!("{scheme}://{address}")).map_err(|_| ConnectError::Address {
+        Uri::try_from(format!("{scheme}://{authority}")).map_err(|_| ConnectError::Address {
             address: address.to_owned(),
             reason: "it contains characters that are not allowed in a host name",
         })
@@ -225,10 +246,10 @@ pub fn is_wildcard(address: &str) -> bool {
 pub fn is_loopback(address: &str) -> bool {
     let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
     let ip = host.trim_matches(['[', ']']).parse::<std::net::IpAddr>();
-    host == "localhost" || ip.is_ok_and(|ip| ip.is_loopback())
+    unix_path(address).is_some() || host == "localhost" || ip.is_ok_and(|ip| ip.is_loopback())
 }
 
-/// Whether `address` has the form `host:port`, with a port that can be connected to.
+/// Whether `address` has the form `host:port`, with a port that can be connected to, or `unix://PATH`.
 pub fn check_address(address: &str) -> Result<(), ConnectError> {
     let shown = &address[..address.floor_char_boundary(ADDRESS_BYTES_MAX)];
     let fail = |reason| {
@@ -239,6 +260,12 @@ pub fn check_address(address: &str) -> Result<(), ConnectError> {
     };
     if shown.len() < address.len() {
         return fail("it is too long");
+    }
+    if let Some(path) = unix_path(address) {
+        return match path.is_empty() || path.contains(char::is_control) {
+            true => fail("it has no valid path"),
+            false => Ok(()),
+        };
     }
     if address.contains("://") {
         return fail("it has a scheme");

@@ -6,17 +6,19 @@ use std::sync::Arc;
 
 use http::Uri;
 use hyper_util::rt::TokioIo;
-use tokio::net::TcpStream;
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::Notify;
 use tokio_util::either::Either;
 use tokio_util::io::InspectReader;
 use tonic::transport::{Channel, Endpoint};
+use tower::Service;
 
 use crate::channel::{self, ChannelOptions, ConnectError};
 
 /// A server's address, and the settings of connections to it.
 #[derive(Clone, Debug)]
 pub struct Dialer {
+    address: String,
     endpoint: Endpoint,
     options: ChannelOptions,
     socket: Option<SocketAddr>,
@@ -38,6 +40,7 @@ impl Dialer {
     /// The address is malformed.
     pub fn new(address: &str, options: &ChannelOptions) -> Result<Self, ConnectError> {
         Ok(Self {
+            address: address.to_owned(),
             endpoint: channel::endpoint(address, options)?,
             options: options.clone(),
             socket: None,
@@ -63,28 +66,48 @@ impl Dialer {
     }
 
     fn open(&self, endpoint: &Endpoint, closed: Arc<Notify>) -> Channel {
-        let Some(socket) = self.socket else {
-            return channel::lazy(endpoint, &self.options);
-        };
-        let options = self.options.clone();
-        endpoint.connect_with_connector_lazy(tower::service_fn(move |uri: Uri| {
-            let (options, closed) = (options.clone(), closed.clone());
-            Box::pin(async move {
-                let connecting = TcpStream::connect(socket);
-                let tcp = tokio::time::timeout(options.connect_timeout, connecting).await??;
-                tcp.set_nodelay(true)?;
-                let host = uri.host().unwrap_or_default();
-                let stream = match &options.tls {
-                    None => Either::Left(tcp),
-                    Some(tls) => Either::Right(Box::new(tls.handshake(host, tcp).await?)),
-                };
-                // The closure ties the guard to the stream, which hyper drops when the connection closes.
-                let guard = NotifyOnDrop(closed);
-                let stream = InspectReader::new(stream, move |_: &[u8]| {
-                    let _keep = &guard;
-                });
-                Ok::<_, io::Error>(TokioIo::new(stream))
-            })
-        }))
+        match self.socket {
+            None => channel::lazy(&self.address, endpoint, &self.options),
+            socket => endpoint.connect_with_connector_lazy(connector(
+                &self.address,
+                socket,
+                &self.options,
+                closed,
+            )),
+        }
     }
+}
+
+/// Opens connections to `address`, or to the `socket` that it was resolved to. Notifies `closed` when one closes.
+pub(crate) fn connector(
+    address: &str,
+    socket: Option<SocketAddr>,
+    options: &ChannelOptions,
+    closed: Arc<Notify>,
+) -> impl Service<
+    Uri,
+    Response = TokioIo<impl AsyncRead + AsyncWrite + Send + Unpin + use<>>,
+    Error = io::Error,
+    Future: Send,
+> + Send
++ use<> {
+    let (address, options) = (address.to_owned(), options.clone());
+    tower::service_fn(move |uri: Uri| {
+        let (address, options, closed) = (address.clone(), options.clone(), closed.clone());
+        Box::pin(async move {
+            let connecting = crate::socket::connect(&address, socket);
+            let tcp = tokio::time::timeout(options.connect_timeout, connecting).await??;
+            let host = uri.host().unwrap_or_default();
+            let stream = match &options.tls {
+                None => Either::Left(tcp),
+                Some(tls) => Either::Right(Box::new(tls.handshake(host, tcp).await?)),
+            };
+            // The closure ties the guard to the stream, which hyper drops when the connection closes.
+            let guard = NotifyOnDrop(closed);
+            let stream = InspectReader::new(stream, move |_: &[u8]| {
+                let _keep = &guard;
+            });
+            Ok(TokioIo::new(stream))
+        })
+    })
 }

@@ -5,5 +5,7 @@
 mod port;
 mod recorder;
 
-pub use port::{CONNECTIONS_MAX, ProbeReport, Probed, metrics_route, probe_routes, serve};
+pub use port::{
+    CONNECTIONS_MAX, ProbeReport, Probed, metrics_route, probe_routes, serve, serve_all,
+};
 pub use recorder::{metrics_text, start_recording};

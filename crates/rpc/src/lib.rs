@@ -34,6 +34,7 @@ mod relay;
 mod short_status;
 pub mod sidecar;
 pub mod slots;
+pub mod socket;
 pub mod stale;
 pub mod status;
 mod streams;

@@ -14,6 +14,7 @@ use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use futures::{FutureExt, Stream, StreamExt};
 use http::HeaderValue;
+use quorate_etcd::log::SetAlarm;
 use tokio::runtime::Handle;
 use tokio::sync::Notify;
 use tonic::transport::Channel;
@@ -25,8 +26,8 @@ use crate::forward::ForwardLink;
 use crate::proto::quorate::peer::{
     ActivityRequest, ActivityResponse, HealthRequest, HealthResponse, HelloRequest, HelloResponse,
     JoinRequest, PeerRequest, ReadIndexRequest, ReadIndexResponse, RecordRequest,
-    RenewLeaseRequest, SnapshotHeader, SnapshotPart, SnapshotProgressRequest, StandingRequest,
-    StandingResponse, VerifyBackupRequest, VerifyBackupResponse, WithdrawRequest,
+    RenewLeaseRequest, SetAlarmRequest, SnapshotHeader, SnapshotPart, SnapshotProgressRequest,
+    StandingRequest, StandingResponse, VerifyBackupRequest, VerifyBackupResponse, WithdrawRequest,
     peer_client::PeerClient, snapshot_part::Part,
 };
 pub use crate::proto::quorate::peer::{PeerCall, Route};
@@ -201,6 +202,18 @@ impl PeerLink {
         let mut client = self.0.questions.clone();
         let answer = client.withdraw(with_timeout(request, timeout));
         in_time(timeout, answer).await.map(drop)
+    }
+
+    /// Has the leader raise or clear etcd's alarm NOSPACE.
+    pub async fn set_alarm(&self, alarm: SetAlarm, timeout: Duration) -> Result<(), Status> {
+        let request = SetAlarmRequest {
+            route: Some(self.0.route.clone()),
+            alarm: Some(alarm),
+        };
+        let mut client = self.0.questions.clone();
+        in_time(timeout, client.set_alarm(with_timeout(request, timeout)))
+            .await
+            .map(drop)
     }
 
     /// Asks whether this replica is still a member.

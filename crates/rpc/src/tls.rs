@@ -11,11 +11,13 @@ mod client;
 mod credentials;
 mod holder;
 mod incoming;
+mod options;
 mod pem;
 mod server;
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests;
+mod verify;
 mod watch;
 
 use std::error::Error;
@@ -31,6 +33,7 @@ pub use client::ClientTls;
 pub use credentials::TlsCredentials;
 pub(crate) use credentials::{Mark, mark};
 pub use incoming::{Caller, OpenPort, ServerConnection};
+pub use options::{TlsOptions, TlsProtocols, TlsVersion};
 pub use pem::read_pem;
 pub use server::ServerTls;
 pub use watch::watch;
@@ -77,6 +80,9 @@ pub enum TlsError {
     /// Something that belongs together is not all there.
     #[error("TLS settings are incomplete: {0}")]
     Incomplete(&'static str),
+    /// The TLS versions and cipher suites allow no connection.
+    #[error("{0}")]
+    Protocols(String),
     /// A file can't be read.
     #[error("cannot read {path}: {source}")]
     Read {
@@ -160,6 +166,9 @@ fn meaning(text: &str) -> Option<String> {
         });
     }
     if let Some(problem) = word_after("invalid peer certificate: ") {
+        if let Some(problem) = verify::explain(text) {
+            return Some(format!("its certificate {problem}"));
+        }
         let lower = text.to_ascii_lowercase();
         return Some(
             if problem == "UnknownIssuer" || lower.contains("badsignature") {

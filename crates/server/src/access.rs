@@ -1,4 +1,5 @@
-//! Authentication and authorization, by token or by the common name of the client certificate.
+//! Authentication and authorization, by token or by the common name of the client certificate. Either can
+//! identify one of etcd's users, which has the role operator if it is root, and is otherwise a writer of its keys.
 //!
 //! Every replica checks requests, including forwarded ones, against the tokens and the time in its applied state.
 
@@ -17,8 +18,10 @@ use std::time::Duration;
 use http::{Extensions, HeaderMap, header};
 use parking_lot::Mutex;
 use quorate_etcd::KeyBounds;
+use quorate_etcd::auth::{AuthStore, VerifiedToken, is_user_token};
 use quorate_replica::machine::tokens::{Hash, KnownToken, KnownTokens, hash, is_same};
 use quorate_rpc::access::{Allowed, CertificateRoles};
+use quorate_rpc::calls::Users;
 use quorate_rpc::json::HttpUri;
 use quorate_rpc::tls::OpenPort;
 use quorate_rpc::{Call, Role, call_origin};
@@ -95,6 +98,8 @@ enum Credential {
     Token(Arc<KnownToken>),
     OperatorToken,
     Certificate(String, Option<(Role, KeyBounds)>),
+    /// An etcd user and its keys; `None` for a certificate whose name is no user's.
+    User(String, Option<KeyBounds>),
     Nothing,
 }
 
@@ -105,6 +110,16 @@ impl CallerIdentity {
             Credential::Token(token) => Some((token.role, token.keys.clone())),
             Credential::OperatorToken => Some((Role::Operator, KeyBounds::all())),
             Credential::Certificate(_, held) => held.clone(),
+            Credential::User(_, keys) => keys.clone().map(|keys| {
+                (
+                    if keys.is_all() {
+                        Role::Operator
+                    } else {
+                        Role::Writer
+                    },
+                    keys,
+                )
+            }),
             Credential::Nothing => None,
         }
     }
@@ -114,6 +129,7 @@ impl CallerIdentity {
         let by = match self.by {
             Credential::Token(_) | Credential::OperatorToken => "token",
             Credential::Certificate(..) => "certificate",
+            Credential::User(..) => "user",
             Credential::Nothing => return None,
         };
         let (role, keys) = self.role()?;
@@ -127,6 +143,7 @@ impl std::fmt::Display for CallerIdentity {
             (Credential::Token(token), _) => write!(f, "token {}", token.name)?,
             (Credential::OperatorToken, _) => f.write_str("the operator token")?,
             (Credential::Certificate(name, _), _) => write!(f, "certificate {name}")?,
+            (Credential::User(name, _), _) => write!(f, "user {name}")?,
             (Credential::Nothing, None) => return f.write_str("an unknown client"),
             (Credential::Nothing, Some(address)) => return write!(f, "{address}"),
         }
@@ -149,13 +166,28 @@ pub(super) enum AccessError {
     Behind,
     /// The client's role does not allow the request.
     Denied(String),
+    /// etcd's authentication is enabled, and the client sent no credentials.
+    NoUser,
+    /// A user's token has expired, or its user or password has changed.
+    InvalidUserToken,
+    /// The client is an etcd user that may not call the method.
+    UserDenied(String),
 }
 
 impl AccessError {
     /// The error message for the client.
     pub(super) fn text(&self) -> &str {
         match self {
-            Self::Unauthenticated(text) | Self::ExpiredToken(text) | Self::Denied(text) => text,
+            Self::Unauthenticated(text)
+            | Self::ExpiredToken(text)
+            | Self::Denied(text)
+            | Self::UserDenied(text) => text,
+            Self::NoUser => {
+                "authentication is enabled, but the request has no credentials; log in as one of etcd's users (`--user NAME`), or send a token"
+            }
+            Self::InvalidUserToken => {
+                "the login has expired, or its user or password has changed; log in again"
+            }
             Self::Behind => {
                 "this replica is still catching up and does not recognize the token; try another replica"
             }
@@ -167,9 +199,20 @@ impl AccessError {
     }
 }
 
+/// The credentials in the replicated state.
+#[derive(Clone, Copy)]
+pub(super) struct Known<'a> {
+    tokens: &'a KnownTokens,
+    /// `None` while etcd's authentication is disabled.
+    users: Option<&'a AuthStore>,
+    /// Whether a user's token has not expired.
+    is_current: &'a dyn Fn(&VerifiedToken) -> bool,
+}
+
 /// The credentials that the settings define: certificate roles and the operator token. Other tokens are replicated.
 pub(super) struct Access {
     certificates: CertificateRoles,
+    certificate_users: bool,
     operator_token: Option<OperatorToken>,
 }
 
@@ -183,6 +226,7 @@ impl Access {
         }
         Self {
             certificates: config.certificates.clone(),
+            certificate_users: config.certificate_users,
             operator_token,
         }
     }
@@ -190,7 +234,7 @@ impl Access {
     /// Identifies the client that sent a request. A token takes precedence over a certificate.
     pub(super) fn identify(
         &self,
-        tokens: &KnownTokens,
+        known: Known<'_>,
         extensions: &Extensions,
         headers: &HeaderMap,
     ) -> Result<CallerIdentity, AccessError> {
@@ -199,17 +243,34 @@ impl Access {
         let is_open = origin
             .as_ref()
             .is_some_and(|origin| OpenPort::of_client(&origin.name).is_some());
-        let by = match bearer(headers)? {
-            _ if is_open => Credential::Nothing,
-            Some(given) => self.identify_token(tokens, given)?,
-            None => match origin {
-                Some(origin) if !origin.name.is_empty() => {
-                    let held = self.certificates.held_by(&origin.name);
-                    let held = held.map(|(role, keys)| (role, keys.clone()));
-                    Credential::Certificate(origin.name, held)
+        let name = origin
+            .map(|origin| origin.name)
+            .filter(|name| !name.is_empty() && !is_open);
+        let by = match (bearer(headers)?, known.users, name) {
+            (_, None, _) if is_open => Credential::Nothing,
+            (Some(given), Some(users), _) if is_user_token(given) => {
+                // The replica that received the request has checked the age, because only it sees every use.
+                let is_current = |token: &VerifiedToken| {
+                    call_origin::is_forwarded(extensions, headers) || (known.is_current)(token)
+                };
+                let token = users
+                    .verify_token(given)
+                    .filter(is_current)
+                    .ok_or(AccessError::InvalidUserToken)?;
+                let keys = users.bounds(&token.user).cloned();
+                Credential::User(token.user, keys)
+            }
+            (Some(given), ..) => self.identify_token(known.tokens, given)?,
+            (None, users, Some(name)) => match (self.certificates.held_by(&name), users) {
+                (None, Some(users)) if self.certificate_users => {
+                    let keys = users.bounds(&name).cloned();
+                    Credential::User(name, keys)
                 }
-                _ => Credential::Nothing,
+                (held, _) => {
+                    Credential::Certificate(name, held.map(|(role, keys)| (role, keys.clone())))
+                }
             },
+            (None, _, None) => Credential::Nothing,
         };
         Ok(CallerIdentity {
             by,
@@ -240,7 +301,7 @@ impl Access {
     /// [check key bounds](Call::keeps_bounds).
     pub(super) fn authorize(
         &self,
-        tokens: &KnownTokens,
+        known: Known<'_>,
         path: &str,
         extensions: &Extensions,
         headers: &HeaderMap,
@@ -248,16 +309,33 @@ impl Access {
         let Call {
             open_to,
             keeps_bounds,
+            users,
             ..
         } = *Call::to(path);
         if open_to == Allowed::Everybody {
             return Ok(None);
         }
-        let identity = self.identify(tokens, extensions, headers)?;
+        let identity = self.identify(known, extensions, headers)?;
         // For an HTTP request, errors name the path that the client used, not the gRPC method that it maps to.
         let http_uri = extensions.get::<HttpUri>();
         let path = http_uri.map_or(path, |HttpUri(uri)| uri.path());
         let found = match (identity.role(), &identity.by) {
+            (Some((role, keys)), Credential::User(..))
+                if role == Role::Operator || users != Users::Root =>
+            {
+                return Ok(keeps_bounds.then_some(keys));
+            }
+            (held, Credential::User(..)) => {
+                let problem = if held.is_some() {
+                    "does not have the role root"
+                } else {
+                    "does not exist"
+                };
+                return Err(AccessError::UserDenied(format!(
+                    "{} is not permitted: {identity} {problem}",
+                    name_of(path)
+                )));
+            }
             (Some((role, keys)), _) if open_to.admits(role) => {
                 if keys.is_all() || keeps_bounds {
                     return Ok(keeps_bounds.then_some(keys));
@@ -273,6 +351,7 @@ impl Access {
                 let found = format!("{identity} is a {role}");
                 return Err(AccessError::Denied(role_error(path, open_to, &found)));
             }
+            (None, _) if known.users.is_some() => return Err(AccessError::NoUser),
             (None, Credential::Certificate(name, _)) => {
                 format!("the certificate {name:?} has no role (quorate.access.certificates)")
             }
@@ -382,6 +461,14 @@ mod tests {
     const DROP: &str = "/quorate.collection.v1.Collections/DropCollection";
     const GET: &str = "/quorate.meta.v1.Meta/Get";
 
+    fn known(tokens: &KnownTokens) -> Known<'_> {
+        Known {
+            tokens,
+            users: None,
+            is_current: &|_| true,
+        }
+    }
+
     fn access(operator_token: Option<PathBuf>) -> Access {
         Access::new(&AccessConfig {
             enabled: true,
@@ -410,7 +497,8 @@ mod tests {
             was_asked: false,
             line: ConnectionHandle::default(),
         });
-        let admitted = access.authorize(&KnownTokens::default(), path, &extensions, &headers);
+        let admitted =
+            access.authorize(known(&KnownTokens::default()), path, &extensions, &headers);
         admitted.map(drop)
     }
 
@@ -449,7 +537,7 @@ mod tests {
         };
         let admit = |path, name| {
             let tokens = KnownTokens::default();
-            access.authorize(&tokens, path, &caller(name), &HeaderMap::new())
+            access.authorize(known(&tokens), path, &caller(name), &HeaderMap::new())
         };
         let keys = admit(PUT, "milvus").unwrap().unwrap();
         assert_eq!(keys.prefixes(), ["by-dev/"]);
@@ -469,13 +557,6 @@ mod tests {
     /// Run with UPDATE_DOCS=1 to regenerate the table.
     #[test]
     fn the_documentation_says_who_may_call_what() {
-        const UNIMPLEMENTED: [&str; 5] = [
-            "/MemberAdd",
-            "/MemberRemove",
-            "/MemberUpdate",
-            "/MemberPromote",
-            "/Downgrade",
-        ];
         let path = "../../docs/security.md";
         let written = std::fs::read_to_string(path).unwrap();
         let methods = Call::all()
@@ -484,7 +565,7 @@ mod tests {
         let methods = methods.map(|call| ("", call));
         let pages = Call::pages().iter().map(|page| ("GET ", page));
         let rows = methods.chain(pages).map(|(verb, call)| {
-            let is_unimplemented = UNIMPLEMENTED.iter().any(|name| call.path.ends_with(name));
+            let is_unimplemented = call.path.ends_with("/Downgrade");
             let open_to = match is_unimplemented {
                 true => "unimplemented".to_owned(),
                 false => call.open_to.names().to_string(),

@@ -5,6 +5,7 @@
 //! are listed in a warning.
 
 mod access;
+mod addresses;
 mod calls;
 mod cluster;
 mod collection;
@@ -17,8 +18,10 @@ mod milvus;
 mod parse;
 pub(crate) mod prerequisites;
 mod running;
+mod self_signed;
 mod source;
 pub(crate) mod tls;
+mod url;
 mod variables;
 mod yaml;
 
@@ -36,7 +39,7 @@ use quorate_meta::text::format_duration;
 use quorate_objects::ObjectStoreConfig;
 use quorate_replica::RaftConfig;
 use quorate_rpc::TlsFiles;
-use quorate_rpc::proto::quorate::peer::MemberAttributes;
+use quorate_rpc::tls::{TlsOptions, TlsProtocols};
 
 pub use access::AccessConfig;
 pub use calls::CallsConfig;
@@ -47,6 +50,7 @@ pub use error::{ConfigError, Origin};
 pub use keys::{KEYS, Key, TakesEffect, milvus_keys};
 pub use running::{Changed, Running, Source};
 pub use source::{Loaded, Override, Setting, Unused, load, read};
+pub use url::{ListenUrl, Socket, Url};
 pub use variables::{is_stand_in, variable};
 
 /// Upper bound of `quorate.etcd.requestBytesMax`: a request becomes one Raft log entry, and stays in the MVCC history.
@@ -69,6 +73,18 @@ pub struct Config {
     pub listen_health: SocketAddr,
     /// Listen addresses for the etcd API; if empty, the etcd port is disabled.
     pub listen_etcd: Vec<SocketAddr>,
+    /// Further sockets for the etcd API, each with or without TLS.
+    pub listen_etcd_urls: Vec<ListenUrl>,
+    /// If not empty, the sockets of the peer port, instead of `listen_peer`.
+    pub listen_peer_urls: Vec<ListenUrl>,
+    /// If not empty, the sockets of the health port, instead of `listen_health`.
+    pub listen_health_urls: Vec<ListenUrl>,
+    /// If not empty, the client URLs in etcd's member list.
+    pub advertise_etcd_urls: Vec<Url>,
+    /// The maximum number of concurrent requests on one connection to the etcd port.
+    pub etcd_streams_max: Option<u32>,
+    /// The number of freeable bytes from which the etcd keyspace is defragmented at startup.
+    pub etcd_defragment_at_start: Option<u64>,
     /// Whether the etcd port is exempt from TLS and access control.
     pub etcd_insecure: bool,
     /// Whether the etcd port also serves the API of the client port.
@@ -90,6 +106,14 @@ pub struct Config {
     pub client_tls: TlsFiles,
     /// A CA for verifying other replicas' client ports, in addition to the CAs of `client_tls` and `peer_tls`.
     pub client_server_ca: Option<PathBuf>,
+    /// Further TLS options of the peer port.
+    pub peer_options: TlsOptions,
+    /// Further TLS options of the client and etcd ports.
+    pub client_options: TlsOptions,
+    /// The TLS versions and cipher suites of all ports.
+    pub tls_protocols: TlsProtocols,
+    /// How many years a generated self-signed certificate is valid.
+    pub self_signed_years: u32,
     /// Access control.
     pub access: AccessConfig,
     /// Limits on client requests.
@@ -128,6 +152,12 @@ impl Default for Config {
             listen_health: at(9091),
             // Disabled by default, so that an upgrade does not open a new port.
             listen_etcd: Vec::new(),
+            listen_etcd_urls: Vec::new(),
+            listen_peer_urls: Vec::new(),
+            listen_health_urls: Vec::new(),
+            advertise_etcd_urls: Vec::new(),
+            etcd_streams_max: None,
+            etcd_defragment_at_start: None,
             etcd_insecure: false,
             etcd_client_api: false,
             listen_datacoord: None,
@@ -138,6 +168,10 @@ impl Default for Config {
             peer_insecure: false,
             client_tls: TlsFiles::default(),
             client_server_ca: None,
+            peer_options: TlsOptions::default(),
+            client_options: TlsOptions::default(),
+            tls_protocols: TlsProtocols::default(),
+            self_signed_years: 1,
             connections: 0,
             access: AccessConfig::default(),
             calls: CallsConfig::default(),
@@ -198,11 +232,14 @@ impl Config {
         for (files, section) in [
             (&self.peer_tls, "quorate.peer.tls"),
             (&self.client_tls, "quorate.client.tls"),
+            (&self.peer_options.outgoing, "quorate.peer.tls.outgoing"),
+            (&self.client_options.outgoing, "quorate.client.tls.outgoing"),
         ] {
             files.cert_and_key().map_err(|error| {
                 ConfigError::Inconsistent(format!("{section}: {error}; set cert and key"))
             })?;
         }
+        self.validate_tls()?;
         self.validate_milvus()?;
         self.validate_ports()?;
         self.initial_cluster.validate(&self.peer_addr())?;
@@ -223,31 +260,10 @@ impl Config {
         Ok(())
     }
 
-    fn validate_ports(&self) -> Result<(), ConfigError> {
-        let problem = if self.etcd_client_api && self.listen_etcd.is_empty() {
-            "quorate.etcd.clientApi requires quorate.listen.etcd"
-        } else if self.etcd_client_api && self.etcd_insecure {
-            "quorate.etcd.clientApi and quorate.etcd.insecure are mutually exclusive; remove one"
-        } else {
-            return Ok(());
-        };
-        Err(ConfigError::Inconsistent(problem.to_owned()))
-    }
-
-    /// Whether any port is exempt from TLS and access control.
-    pub(crate) fn has_open_port(&self) -> bool {
-        self.etcd_insecure || self.listen_datacoord.is_some()
-    }
-
-    /// Whether the etcd port uses TLS.
-    pub(crate) fn etcd_has_tls(&self) -> bool {
-        self.client_tls.cert.is_some() && !self.etcd_insecure
-    }
-
     fn validate_milvus(&self) -> Result<(), ConfigError> {
         let problem = if !self.milvus.mode().is_milvus() {
             return Ok(());
-        } else if self.listen_etcd.is_empty() {
+        } else if !self.has_etcd_port() {
             "quorate.listen.etcd: Milvus must store its metadata in this cluster"
         } else if self.object_store.url.is_empty() {
             "quorate.objectStore.url: set it to Milvus's object store"
@@ -386,61 +402,6 @@ impl Config {
                 format_duration(tolerance_ms)
             )
         })
-    }
-
-    /// The address advertised to clients.
-    pub fn client_addr(&self) -> String {
-        advertised(&self.advertise_client, self.listen_client)
-    }
-
-    /// The address advertised to other replicas.
-    pub fn peer_addr(&self) -> String {
-        advertised(&self.advertise_peer, self.listen_peer)
-    }
-
-    /// The address of the etcd API on the advertised client host; `None` if that port is disabled.
-    pub fn etcd_addr(&self) -> Option<String> {
-        let listen = *self.listen_etcd.first()?;
-        if self.advertise_client.is_empty() || self.etcd_client_api {
-            return Some(advertised(&self.advertise_client, listen));
-        }
-        let (host, _) = self.advertise_client.rsplit_once(':')?;
-        Some(format!("{host}:{}", listen.port()))
-    }
-
-    /// The URL of the etcd port at `address`, assuming that it uses the same scheme as this replica's.
-    pub(crate) fn etcd_url(&self, address: &str) -> String {
-        let scheme = if self.etcd_has_tls() { "https" } else { "http" };
-        format!("{scheme}://{address}")
-    }
-
-    /// The name and addresses that this replica publishes to the cluster.
-    pub(crate) fn attributes(&self) -> MemberAttributes {
-        let is_known = !self.advertise_client.is_empty()
-            || !(self.listen_client.ip().is_unspecified() || self.listen_client.port() == 0);
-        MemberAttributes {
-            name: self.name.clone(),
-            client_address: if is_known {
-                self.client_addr()
-            } else {
-                String::new()
-            },
-            etcd_url: self
-                .etcd_addr()
-                .map(|at| self.etcd_url(&at))
-                .unwrap_or_default(),
-        }
-    }
-}
-
-fn advertised(given: &str, listen: SocketAddr) -> String {
-    if !given.is_empty() {
-        given.to_owned()
-    } else if listen.ip().is_unspecified() {
-        // This fallback works only on a single machine; a cluster must set the advertised address.
-        format!("127.0.0.1:{}", listen.port())
-    } else {
-        listen.to_string()
     }
 }
 

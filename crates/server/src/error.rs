@@ -18,7 +18,7 @@ pub enum ServerError {
     )]
     Listen {
         /// The address.
-        address: std::net::SocketAddr,
+        address: String,
         /// The purpose of the port.
         purpose: &'static str,
         /// The operating system error.

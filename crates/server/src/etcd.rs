@@ -24,6 +24,7 @@ use tonic::{Response, Status};
 use crate::access::gate::Gate;
 use crate::monitor::Monitor;
 use crate::replica::Replica;
+use crate::replica::etcd_ids::etcd_cluster_id;
 use crate::replica::host::Host;
 use own_writes::OwnWrites;
 
@@ -62,27 +63,9 @@ impl EtcdServices {
 fn response_header(replica: &Replica, revision: i64) -> ResponseHeader {
     let identity = replica.identity();
     ResponseHeader {
-        cluster_id: number_of(&identity.cluster_id),
-        member_id: identity.node_id.0,
+        cluster_id: etcd_cluster_id(&identity.cluster_id),
+        member_id: replica.own_etcd_id(),
         revision,
         raft_term: replica.consensus().term(),
-    }
-}
-
-/// Converts a cluster ID of 32 hexadecimal digits to etcd's 64-bit cluster ID, by taking the first half.
-fn number_of(cluster_id: &str) -> u64 {
-    let half = cluster_id.get(..16).unwrap_or(cluster_id);
-    u64::from_str_radix(half, 16).unwrap_or(1)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_cluster_is_known_by_half_of_its_id() {
-        let id = "0123456789abcdeffedcba9876543210";
-        assert_eq!(number_of(id), 0x0123_4567_89ab_cdef);
-        assert_eq!(number_of("lab"), 1);
     }
 }

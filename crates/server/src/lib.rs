@@ -30,12 +30,13 @@ use tokio_util::sync::CancellationToken;
 use access::exposure;
 pub use config::prerequisites::missing;
 pub use error::ServerError;
-pub use membership::recovery;
 use membership::{Membership, bootstrap, removal};
+pub use membership::{hand_back, recovery, takeover};
 use monitor::Monitor;
 pub use ports::BoundPorts;
 use process::open_files;
 pub use process::{threads, watchdog};
+pub use replica::etcd_guard::block_etcd;
 use replica::host::Host;
 use replica::reload;
 pub use replica::subsystems::Subsystems;
@@ -91,7 +92,7 @@ async fn serve(
             () = monitor::wait_for_disk_space(&data_dir, free_bytes) => {}
         }
     };
-    exposure::log_reach(host.config());
+    exposure::log_reach(host.config(), host.has_etcd_auth());
     ready(&listening);
     let monitor = Monitor::new(host.clone(), Membership::new(host.clone()));
     let closed = CancellationToken::new();
@@ -134,12 +135,13 @@ async fn serve(
 async fn open(
     settings: &Arc<Running>,
 ) -> Result<(BoundPorts, threads::Runtimes, Arc<Host>), ServerError> {
-    let config = settings.config();
+    let mut config = settings.config();
     let files = open_files::FileBudget::take(&config);
     let listening = BoundPorts::bind(&config).await?;
     let runtimes = threads::Runtimes::start().map_err(ServerError::Threads)?;
-    let host = Host::open(settings.clone(), runtimes.handles(), files)?;
-    monitor::prepare_reserve(host.data_dir().path(), &config.disk);
+    config.advertise_bound(listening.etcd_address());
+    let host = Host::open(config, settings.clone(), runtimes.handles(), files)?;
+    monitor::prepare_reserve(host.data_dir().path(), &host.config().disk);
     host.start_member().await?;
     Ok((listening, runtimes, host))
 }

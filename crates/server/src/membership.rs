@@ -1,11 +1,15 @@
-//! Cluster membership: forming a cluster, changing its members, and recovering from a lost quorum.
+//! Cluster membership: forming a cluster, changing its members, recovering from a lost quorum, and converting a
+//! member from and to etcd.
 
+pub(crate) mod announced;
 pub(crate) mod attributes;
 pub(crate) mod bootstrap;
 pub(crate) mod changes;
 pub(crate) mod existing_backup;
+pub mod hand_back;
 pub mod recovery;
 pub(crate) mod removal;
+pub mod takeover;
 
 use std::sync::Arc;
 
@@ -21,6 +25,8 @@ pub(crate) struct Membership {
     /// Held while a replica joins and while the feature level is raised, so that the level cannot exceed what the
     /// joining replica supports.
     feature_level: Mutex<()>,
+    /// Held while the members' attributes are read, changed and written.
+    publishing: Mutex<()>,
 }
 
 impl Membership {
@@ -29,6 +35,7 @@ impl Membership {
             host,
             changing: Mutex::default(),
             feature_level: Mutex::default(),
+            publishing: Mutex::default(),
         })
     }
 }

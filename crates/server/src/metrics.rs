@@ -1,6 +1,8 @@
 //! Metrics for a replica's health, disk, Raft state and rejected requests. Also collects the metrics of all other
 //! crates.
 
+pub(crate) mod etcd;
+pub(crate) mod process;
 pub(crate) mod requests;
 
 use std::path::Path;
@@ -169,6 +171,9 @@ pub(crate) fn declared() -> impl Iterator<Item = &'static Declared> {
     [
         METRICS,
         requests::METRICS,
+        etcd::METRICS,
+        process::METRICS,
+        quorate_replica::METRICS,
         quorate_runtime::tasks::METRICS,
         quorate_runtime::stderr::METRICS,
         quorate_raft_store::METRICS,
@@ -187,6 +192,7 @@ pub(crate) fn begin() {
     quorate_rpc::health::start_recording(&declared);
     // Otherwise this gauge would appear only after its first change.
     disk_slow(false);
+    process::record();
 }
 
 /// Publishes the free disk space in the data directory, and whether it is low.

@@ -16,90 +16,145 @@ mod sidecar;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use quorate_rpc::ServerTls;
+use quorate_rpc::socket::Listener;
 use quorate_runtime::tasks::run_essential;
-use tokio::net::{TcpListener, TcpSocket};
+use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 use tower::Layer;
 
-use crate::config::Config;
+use crate::config::{Config, ListenUrl, Socket};
 use crate::monitor::Monitor;
 use crate::process::watchdog::Watchdog;
+use crate::replica::host::Host;
 use crate::{ServerError, metrics};
 use cluster_check::ClusterCheckLayer;
 use context::{ClientService, PortContext};
+use peer::PeerSocket;
 
 /// The sockets of all enabled ports, bound but not yet served.
 pub struct BoundPorts {
-    client: TcpListener,
-    /// Listens only once the replica can respond. Until then, other members fail to connect at once instead of waiting.
-    peer: TcpSocket,
-    health: TcpListener,
-    etcd: Vec<TcpListener>,
-    datacoord: Option<TcpListener>,
+    client: Option<Listener>,
+    peer: Vec<PeerSocket>,
+    health: Vec<(Listener, Transport)>,
+    etcd: Vec<(Listener, Transport)>,
+    datacoord: Option<Listener>,
 }
 
-async fn bind(address: SocketAddr, purpose: &'static str) -> Result<TcpListener, ServerError> {
-    TcpListener::bind(address)
-        .await
-        .map_err(|source| ServerError::Listen {
-            address,
-            purpose,
-            source,
-        })
+/// Whether the clients of a socket use TLS.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Transport {
+    Plain,
+    Tls,
+    Either,
 }
 
-fn bind_peer(address: SocketAddr) -> Result<TcpSocket, ServerError> {
-    let bound = || {
-        let socket = if address.is_ipv4() {
-            TcpSocket::new_v4()
-        } else {
-            TcpSocket::new_v6()
-        }?;
-        socket.set_reuseaddr(true)?;
-        socket.bind(address).map(|()| socket)
-    };
-    bound().map_err(|source| ServerError::Listen {
+impl Transport {
+    fn tls(self, host: &Host) -> Option<ServerTls> {
+        let tls = host.security().client_port.clone();
+        match self {
+            Self::Plain => None,
+            Self::Tls => tls,
+            Self::Either => tls.map(ServerTls::optional),
+        }
+    }
+}
+
+fn listen_error(
+    socket: &Socket,
+    purpose: &'static str,
+) -> impl FnOnce(std::io::Error) -> ServerError {
+    let address = socket.to_string();
+    move |source| ServerError::Listen {
         address,
-        purpose: "peers",
+        purpose,
         source,
-    })
+    }
+}
+
+async fn bind(socket: &Socket, purpose: &'static str) -> Result<Listener, ServerError> {
+    let bound = match socket {
+        Socket::Tcp(address) => TcpListener::bind(address).await.map(Listener::from),
+        Socket::Unix(path) => Listener::bind_unix(path).await,
+    };
+    bound.map_err(listen_error(socket, purpose))
+}
+
+/// Binds each socket once. As in etcd, one that is listed with and without TLS accepts both.
+async fn bind_all(
+    urls: &[ListenUrl],
+    purpose: &'static str,
+) -> Result<Vec<(Listener, Transport)>, ServerError> {
+    let mut bound = Vec::new();
+    for (at, url) in urls.iter().enumerate() {
+        if urls[..at].iter().any(|other| other.socket == url.socket) {
+            continue;
+        }
+        let transport = match url.has_tls {
+            _ if urls
+                .iter()
+                .any(|other| other.socket == url.socket && other != url) =>
+            {
+                Transport::Either
+            }
+            true => Transport::Tls,
+            false => Transport::Plain,
+        };
+        bound.push((bind(&url.socket, purpose).await?, transport));
+    }
+    Ok(bound)
+}
+
+async fn bind_optional(
+    address: Option<SocketAddr>,
+    purpose: &'static str,
+) -> Result<Option<Listener>, ServerError> {
+    match address {
+        Some(address) => bind(&Socket::Tcp(address), purpose).await.map(Some),
+        None => Ok(None),
+    }
+}
+
+fn first_address(listeners: &[(Listener, Transport)]) -> Option<SocketAddr> {
+    listeners
+        .iter()
+        .find_map(|(listener, _)| listener.tcp_address())
 }
 
 impl BoundPorts {
     pub(super) async fn bind(config: &Config) -> Result<Self, ServerError> {
         // Metrics that are recorded before the recorder is installed would be lost.
         metrics::begin();
-        let mut etcd = Vec::new();
-        for &address in &config.listen_etcd {
-            etcd.push(bind(address, "etcd clients").await?);
-        }
+        let bind_peer = |url: &ListenUrl| {
+            PeerSocket::bind(&url.socket).map_err(listen_error(&url.socket, "peers"))
+        };
         Ok(Self {
-            client: bind(config.listen_client, "clients").await?,
-            peer: bind_peer(config.listen_peer)?,
-            health: bind(config.listen_health, "health and metrics").await?,
-            etcd,
-            datacoord: match config.listen_datacoord {
-                Some(address) => Some(bind(address, "Milvus components").await?),
-                None => None,
-            },
+            etcd: bind_all(&config.etcd_urls(), "etcd clients").await?,
+            client: bind_optional(config.client_socket(), "clients").await?,
+            peer: config
+                .peer_urls()
+                .iter()
+                .map(bind_peer)
+                .collect::<Result<_, _>>()?,
+            health: bind_all(&config.health_urls(), "health and metrics").await?,
+            datacoord: bind_optional(config.listen_datacoord, "Milvus components").await?,
         })
     }
 
-    /// The bound addresses of the client, peer and health ports, in that order.
+    /// The first bound TCP addresses of the client, peer and health ports, in that order.
     pub fn addresses(&self) -> [Option<SocketAddr>; 3] {
         [
-            self.client.local_addr(),
-            self.peer.local_addr(),
-            self.health.local_addr(),
+            self.client.as_ref().and_then(Listener::tcp_address),
+            self.peer.iter().find_map(PeerSocket::tcp_address),
+            first_address(&self.health),
         ]
-        .map(Result::ok)
     }
 
-    /// The first bound address of the etcd port, if that port is enabled.
+    /// The first bound TCP address of the etcd port, if that port is enabled.
     pub fn etcd_address(&self) -> Option<SocketAddr> {
-        self.etcd.first()?.local_addr().ok()
+        first_address(&self.etcd)
     }
 
     /// Serves all ports until `closed` is canceled. The client and etcd ports run in the request runtime. If a port
@@ -122,13 +177,23 @@ impl BoundPorts {
         ports.spawn(run_essential("peers-port", peers));
         let service = ClientService::new(ClusterCheckLayer(host.clone()).layer(service));
         if !self.etcd.is_empty() {
-            let clients = etcd::serve(context.clone(), self.etcd, service.clone(), closed.clone());
+            let listeners = self
+                .etcd
+                .into_iter()
+                .map(|(listener, transport)| (listener, transport.tls(&host)))
+                .collect();
+            let clients = etcd::serve(context.clone(), listeners, service.clone(), closed.clone());
             ports.spawn_on(run_essential("etcd-port", clients), &threads.requests);
         }
         let listeners = (self.client, self.datacoord);
         let clients = client::serve(context, listeners, service, closed.clone());
         ports.spawn_on(run_essential("clients-port", clients), &threads.requests);
-        let probes = health::serve(monitor, self.health, closed.clone());
+        let listeners = self
+            .health
+            .into_iter()
+            .map(|(listener, transport)| (listener, transport.tls(&host)))
+            .collect();
+        let probes = health::serve(monitor, listeners, closed.clone());
         ports.spawn(run_essential("health-port", probes));
         while let Some(ended) = ports.join_next().await {
             if !closed.is_cancelled() {

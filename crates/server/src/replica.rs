@@ -2,6 +2,8 @@
 
 mod activity;
 pub(crate) mod disk;
+pub(crate) mod etcd_guard;
+pub(crate) mod etcd_ids;
 pub(crate) mod health;
 pub(crate) mod host;
 pub(crate) mod leader_requests;
@@ -39,6 +41,7 @@ use super::ServerError;
 use crate::config::Config;
 use crate::config::tls::PortSecurity;
 use crate::process::threads::Handles;
+use etcd_ids::DerivedIds;
 use health::ReplicaHealth;
 use lost_entries::find_lost_entries;
 use reads::ReadQueue;
@@ -63,6 +66,8 @@ pub(super) struct Replica {
     identity: DataDirIdentity,
     /// Whether the cluster had been formed when this replica started.
     was_formed: bool,
+    derived_ids: DerivedIds,
+    own_etcd_id: u64,
     subsystems: Subsystems,
     reads: ReadQueue,
     clocks: Arc<MemberClocks>,
@@ -171,10 +176,14 @@ impl Replica {
             opened_ms,
             "replica started"
         );
+        let derived_ids = DerivedIds::of_cluster(config, &identity.cluster_id);
+        let own_etcd_id = derived_ids.member(&subsystems.node.state(), identity.node_id);
         let started = Instant::now();
         Ok(Self {
             identity,
             was_formed,
+            derived_ids,
+            own_etcd_id,
             subsystems,
             reads: ReadQueue::default(),
             clocks,

@@ -4,12 +4,14 @@
 //! learn of a commit only after the client has received its response.
 
 use std::io;
+use std::path::Path;
 use std::sync::Arc;
 
 use futures::TryStreamExt;
+use quorate_meta::State;
 use quorate_raft_store::{
-    DataDir, DataDirIdentity, Entry, LogId, LogStore, Member, MemberId, Options, RestoreError,
-    SnapshotOrigin, StateStore,
+    DataDir, DataDirIdentity, Entry, LogId, LogStore, Member, MemberId, Options, ReadView, Restore,
+    RestoreError, SnapshotOrigin, StateStore,
 };
 use quorate_replica::MetaMachine;
 
@@ -203,6 +205,31 @@ impl Survivor {
             .await
             .map_err(RestoreError::from)?;
         Ok(restoring.finish(plan).await?)
+    }
+
+    /// Reads the state at the end of the log. It is built in the empty directory `scratch`, which is emptied again.
+    ///
+    /// # Errors
+    /// The state cannot be read, or the disk failed.
+    pub async fn read_latest<T>(
+        &self,
+        scratch: &Path,
+        read: impl FnOnce(&State, &dyn ReadView) -> T,
+    ) -> Result<T, RestoreError> {
+        let machine = Arc::new(MetaMachine::new());
+        machine.checks().disable();
+        let member = Restore::begin(
+            scratch,
+            self.identity.clone(),
+            machine.clone(),
+            &Options::default(),
+        )?;
+        let mut restoring = Restoring { member, machine };
+        self.copy(&mut restoring).await?;
+        restoring.member.load().await?;
+        Ok(restoring
+            .member
+            .with_view(|view| read(&restoring.machine.read(), view))?)
     }
 
     async fn copy(&self, restoring: &mut Restoring) -> io::Result<()> {

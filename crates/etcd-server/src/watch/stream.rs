@@ -21,9 +21,9 @@ use tokio::time::{Instant, MissedTickBehavior, interval_at};
 use tokio_stream::wrappers::IntervalStream;
 use tonic::Status;
 
-use super::EventSource;
 use super::outgoing::{Step, WatchSender};
 use super::table::{Watch, WatchTable, WatcherGroup};
+use super::{EventSource, WatchBounds};
 
 /// Most watches on one stream.
 pub const STREAM_WATCHES_MAX: usize = 100_000;
@@ -42,6 +42,7 @@ const DUPLICATE_ID: &str = "mvcc: duplicate watch ID provided on the WatchStream
 enum Input {
     Requests(Vec<Result<WatchRequest, Status>>),
     ProgressDue,
+    BoundsChanged,
     Closed(Status),
 }
 
@@ -56,6 +57,7 @@ pub(super) struct WatchStream<H, C, R> {
     outgoing: WatchSender,
     /// The keys that the caller may watch.
     bounds: KeyBounds,
+    bounds_source: WatchBounds,
     told: i64,
     /// Requests for progress that wait until no watch is behind.
     progress_asked: usize,
@@ -86,13 +88,43 @@ where
             header,
             outgoing,
             bounds: KeyBounds::all(),
+            bounds_source: KeyBounds::all().into(),
             progress_asked: 0,
         }
     }
 
     /// The same for a caller that may watch these keys alone.
-    pub(super) fn within(self, bounds: KeyBounds) -> Self {
-        Self { bounds, ..self }
+    pub(super) fn within(self, bounds: impl Into<WatchBounds>) -> Self {
+        Self {
+            bounds_source: bounds.into(),
+            ..self
+        }
+    }
+
+    /// Ends the watches whose keys the client may no longer read. It runs after events are read and before they are sent.
+    async fn enforce_bounds(&mut self) -> Step<()> {
+        let Some(bounds) = (self.bounds_source.refresh)() else {
+            return Ok(());
+        };
+        self.bounds = bounds;
+        for id in self.table.outside(&self.bounds) {
+            self.end(id);
+            let answer = WatchResponse {
+                canceled: true,
+                cancel_reason: NOT_PERMITTED.to_owned(),
+                ..self.answer(id, self.told)
+            };
+            self.outgoing.push(answer, 0).await?;
+        }
+        Ok(())
+    }
+
+    /// Stops a watch. Its ID stays taken until the client cancels it.
+    fn end(&mut self, id: i64) {
+        if let Some(keys) = self.table.end(id) {
+            self.follower.remove(id, &keys);
+            self.outgoing.status.remove(id);
+        }
     }
 
     /// Serves the stream until it ends, and returns the reason. In each `progress_interval`, idle watches that want it
@@ -124,6 +156,13 @@ where
                 .boxed(),
             once(self.outgoing.wait_closed()).map(Input::Closed).boxed(),
         ]);
+        if let Some(changes) = self.bounds_source.changes.take() {
+            inputs.push(
+                tokio_stream::wrappers::WatchStream::new(changes)
+                    .map(|()| Input::BoundsChanged)
+                    .boxed(),
+            );
+        }
         loop {
             self.send_events().await?;
             self.send_history().await?;
@@ -136,6 +175,7 @@ where
                 Some(input) = inputs.next() => match input {
                     Input::Requests(requests) => self.take(requests).await?,
                     Input::ProgressDue => self.send_progress_notify().await?,
+                    Input::BoundsChanged => self.enforce_bounds().await?,
                     Input::Closed(status) => return Err(status),
                 },
                 () = self.follower.wait_news(), if !is_behind => {}
@@ -151,10 +191,15 @@ where
         for request in requests {
             match request?.request_union {
                 Some(RequestUnion::CreateRequest(create)) => {
-                    if create.start_revision == 0 && !is_caught_up {
+                    self.enforce_bounds().await?;
+                    // A user's permission may be so new that it has not been applied here yet.
+                    let may_be_granted = self.bounds.is_of_user()
+                        && !self.bounds.hold(&create.key, &create.range_end);
+                    if (create.start_revision == 0 || may_be_granted) && !is_caught_up {
                         let caught_up = self.outgoing.or_closed((self.caught_up)()).await?;
                         caught_up.map_err(passing)?;
                         self.settle().await?;
+                        self.enforce_bounds().await?;
                         is_caught_up = true;
                     }
                     self.create(&create).await?;

@@ -4,6 +4,7 @@ use std::collections::{BTreeSet, HashMap};
 
 use bytes::Bytes;
 use quorate_etcd::EncodedEvent;
+use quorate_etcd::KeyBounds;
 use quorate_etcd::api::WatchCreateRequest;
 use quorate_etcd::api::watch_create_request::FilterType;
 use quorate_planted::planted;
@@ -196,6 +197,14 @@ impl WatchTable {
     /// The watches of a group that want events from before a revision.
     pub(super) fn wanting_before(&self, revision: i64, who: WatcherGroup) -> Vec<i64> {
         self.ids(|id, watch| watch.next < revision && self.who(id) == who)
+    }
+
+    /// The watches on keys that `bounds` do not allow to be read.
+    pub(super) fn outside(&self, bounds: &KeyBounds) -> Vec<i64> {
+        self.ids(|_, watch| {
+            let keys = watch.keys.as_ref().map(WatchKeys::as_requested);
+            keys.is_some_and(|(key, range_end)| !bounds.hold(key, range_end))
+        })
     }
 
     /// Whether every watch has begun when everything up to `told` was sent. A replica that lags gets watches that begin

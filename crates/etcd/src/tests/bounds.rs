@@ -108,7 +108,8 @@ fn a_lease_is_held_when_all_its_keys_are() {
     let mut store = Store::default();
     let is_held = |store: &Store, lease: i64, prefixes: &[&str]| {
         let rows = Counting::new(&store.rows);
-        let found = crate::lease_keeps_to(&rows, lease, &bounds(prefixes)).unwrap();
+        let found = crate::lease_keeps_to(&rows, lease, &bounds(prefixes), crate::KeyAccess::Write)
+            .unwrap();
         assert!(rows.read.get() <= prefixes.len() + 1);
         found
     };

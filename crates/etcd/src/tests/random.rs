@@ -162,7 +162,7 @@ pub(super) fn any_command() -> impl Strategy<Value = Command> {
             let quotas = prefixes.into_iter().map(|prefix| log::Quota {
                 prefix: prefix.into(),
                 limit_bytes: u64::MAX,
-                used_bytes: 0,
+                used_bytes: 0, counts_history: false,
             });
             Command::SetQuotas(log::Quotas { quotas: quotas.collect() })
         }),

@@ -20,7 +20,9 @@ pub(super) fn publish(state: &State, cmd: &pb::PublishMembers, out: &mut Delta) 
     }
     let mut row = cmd.members.clone().unwrap_or_default();
     let is_large = |member: &pb::MemberAttributes| {
-        member.name.len().max(member.etcd_url.len()) > ATTRIBUTE_BYTES_MAX
+        [&member.name, &member.etcd_url, &member.peer_urls]
+            .iter()
+            .any(|text| text.len() > ATTRIBUTE_BYTES_MAX)
     };
     if row.members.len() > MEMBERS_MAX || row.members.iter().any(is_large) {
         let problem = format!(

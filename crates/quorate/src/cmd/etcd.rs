@@ -5,9 +5,11 @@ use std::ffi::OsString;
 use std::path::Path;
 
 use quorate_server::config::etcd::{FLAGS, Invocation, Translation, VERSION, translate};
-use quorate_server::config::{Config, Origin, Running, Source};
+use quorate_server::config::{Origin, Running, Source};
+use quorate_server::takeover::take_over;
 
 use crate::answer::CommandOutput;
+use crate::cli::log::LogSettings;
 use crate::error::CliError;
 use crate::release::Release;
 
@@ -27,13 +29,7 @@ pub(crate) struct Args {
 /// The command line for clap, if it is an etcd command line. `--` keeps clap from reading etcd's flags as its own.
 pub(crate) fn as_subcommand(words: &[OsString]) -> Option<Vec<OsString>> {
     let flags = match words {
-        [program, flags @ ..]
-            if Path::new(program)
-                .file_name()
-                .is_some_and(|name| name == NAME) =>
-        {
-            flags
-        }
+        [program, flags @ ..] if is_named_etcd(program) => flags,
         [_, command, flags @ ..] if command == NAME => flags,
         _ => return None,
     };
@@ -42,14 +38,28 @@ pub(crate) fn as_subcommand(words: &[OsString]) -> Option<Vec<OsString>> {
 }
 
 impl Args {
-    /// The level of `--log-level`. [`run`] reports any error.
-    pub(crate) fn log_level(&self) -> Option<&'static str> {
+    /// The log that the flags ask for. [`run`] reports any error.
+    pub(crate) fn log(&self) -> LogSettings {
         let variables: Vec<_> = std::env::vars_os().collect();
-        match translate(&self.flags, &variables) {
-            Ok(Invocation::Run(translation)) => Some(translation.log_level),
-            _ => None,
+        let (level, is_json) = match translate(&self.flags, &variables) {
+            Ok(Invocation::Run(translation)) => (translation.log_level, translation.logs_json),
+            _ => ("info", None),
+        };
+        LogSettings {
+            level,
+            is_json: is_json.unwrap_or_else(|| {
+                std::env::args_os()
+                    .next()
+                    .is_some_and(|program| is_named_etcd(&program))
+            }),
         }
     }
+}
+
+fn is_named_etcd(program: &OsString) -> bool {
+    Path::new(program)
+        .file_name()
+        .is_some_and(|name| name == NAME)
 }
 
 /// `options` are the variables that the command line reads itself.
@@ -82,8 +92,9 @@ pub(crate) async fn run(
     if translation.print_only {
         return Ok(CommandOutput::text(as_file(&settings, &translation)));
     }
-    let config = settings.config();
-    reject_etcd_data(&config, translation.wal_dir.as_deref())?;
+    take_over(&settings.config(), translation.wal_dir.as_deref())
+        .await
+        .map_err(CliError::failed)?;
     if let Some(ignored) = ignored(&translation) {
         tracing::info!("{ignored}");
     }
@@ -129,37 +140,4 @@ fn as_file(settings: &Running, translation: &Translation) -> String {
     });
     let lines: Vec<String> = notes.map(|note| format!("# {note}")).chain(lines).collect();
     lines.join("\n")
-}
-
-/// Starting empty beside etcd's data would look like data loss to the clients.
-fn reject_etcd_data(config: &Config, wal_dir: Option<&Path>) -> Result<(), CliError> {
-    let has_wal = |directory: &Path| {
-        let mut files = std::fs::read_dir(directory).into_iter().flatten().flatten();
-        files.any(|file| {
-            file.path()
-                .extension()
-                .is_some_and(|extension| extension == "wal")
-        })
-    };
-    let member = config.data_dir.join("member");
-    let database = member.join("snap/db");
-    let found = if member.exists() {
-        &config.data_dir
-    } else if let Some(wal_dir) = wal_dir.filter(|directory| has_wal(directory)) {
-        wal_dir
-    } else {
-        return Ok(());
-    };
-    let tls = match (&config.client_tls.cert, &config.client_tls.ca) {
-        (None, _) => "",
-        (Some(_), None) => " --tls-ca CA_FILE",
-        (Some(_), Some(_)) => " --tls-ca CA_FILE --tls-cert CLIENT_CERT --tls-key CLIENT_KEY",
-    };
-    Err(CliError::failed(anyhow::anyhow!(
-        "{} contains etcd's data, which Quorate does not open or change. To import it, stop etcd and its clients, start \
-         Quorate with an empty --data-dir, and run `quorate migrate etcd --from-file {} --endpoints {}{tls}`",
-        found.display(),
-        database.display(),
-        config.client_addr(),
-    )))
 }

@@ -2,6 +2,8 @@
 
 mod changes;
 mod datacoord;
+mod hand_back;
+mod member_file;
 mod milvus;
 mod mirror;
 mod signals;
@@ -47,8 +49,8 @@ pub(crate) struct Args {
         long,
         value_delimiter = ',',
         value_name = "HOST:PORT,…",
-        required_unless_present_any = ["from_file", "to", "abandon"],
-        conflicts_with_all = ["from_file", "to", "abandon"]
+        required_unless_present_any = ["from_file", "to", "abandon", "hand_back"],
+        conflicts_with_all = ["from_file", "to", "abandon", "hand_back"]
     )]
     from: Vec<String>,
     /// Copy from a file: an etcd snapshot, or `member/snap/db` of a stopped member
@@ -73,6 +75,14 @@ pub(crate) struct Args {
         conflicts_with = "abandon"
     )]
     to: Vec<String>,
+    /// Convert a stopped replica's data directory for etcd, with the current keys, leases, users and roles
+    #[arg(long, value_name = "DIR", conflicts_with_all = ["from_file", "to", "abandon", "until_equal", "etcd_ca"])]
+    hand_back: Option<PathBuf>,
+
+    /// With --hand-back or --from-file: use a member of a larger cluster, which may be behind the others
+    #[arg(long, conflicts_with_all = ["from", "to", "abandon"])]
+    force: bool,
+
     /// Abandon an unfinished copy into this cluster: delete its keys and accept clients again
     #[arg(long)]
     abandon: bool,
@@ -99,12 +109,23 @@ struct MigrationView {
 
 pub(crate) async fn run(context: &Context, command: Command) -> Result<CommandOutput, CliError> {
     match command {
+        Command::Etcd(Args {
+            hand_back: Some(directory),
+            force,
+            ..
+        }) => hand_back::run(&directory, force).await,
         Command::Etcd(args) => copy(context, args).await,
         Command::Milvus(args) => milvus::run(context, args).await,
     }
 }
 
 async fn copy(context: &Context, args: Args) -> Result<CommandOutput, CliError> {
+    // The lock keeps etcd from starting while its file is read.
+    let _member = args
+        .from_file
+        .as_deref()
+        .map(|path| member_file::check(path, args.force))
+        .transpose()?;
     let leader = context.client()?;
     let endpoints = endpoints_of(&leader).await?;
     let cluster = EtcdStore::new(
@@ -191,7 +212,7 @@ async fn from_file(
     datacoord::check_leases(&file.leases)?;
     if !file.is_verified {
         quorate_runtime::stderr::tell!(
-            "warning: {name} has no hash, so its values could not be verified"
+            "warning: {name} has no hash, so its values could not be verified. If it was copied without its WAL, it may lack etcd's last writes"
         );
     }
     // A member's own database, which has no hash, ends where the member stopped.

@@ -20,7 +20,7 @@ use super::codec::{put_committed, put_group};
 use super::syncs::Syncs;
 use super::tail::LogTail;
 use crate::engine::{BatchOp, Engine};
-use crate::metrics::{LOG_GROUP_JOBS, LOG_WITNESS_SECONDS, LOG_WRITE_SECONDS};
+use crate::metrics::{ETCD_FSYNC_SECONDS, LOG_GROUP_JOBS, LOG_WITNESS_SECONDS, LOG_WRITE_SECONDS};
 use crate::types::{TypeConfig, Vote};
 use crate::witness::{BATCH_BYTES_MAX, ChainPosition, Testimony, Witness};
 
@@ -311,7 +311,10 @@ impl LogWriter {
         let took = started.elapsed().as_secs_f64();
         match part {
             Part::Log => LOG_WRITE_SECONDS.record(took),
-            Part::Witness => LOG_WITNESS_SECONDS.record(took),
+            Part::Witness => {
+                LOG_WITNESS_SECONDS.record(took);
+                ETCD_FSYNC_SECONDS.record(took);
+            }
         }
         written
     }

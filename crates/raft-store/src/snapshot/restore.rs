@@ -27,7 +27,7 @@ use crate::types::{
     Entry, EntryPayload, LogId, MemberId, Membership, Payload, TypeConfig, Vote, log_id,
     payload_bytes, term_of,
 };
-use crate::{MemDisk, OpenError, Options};
+use crate::{MemDisk, OpenError, Options, ReadView};
 
 /// Bytes of entries after which a replay writes. Larger writes spend their time on page faults and cache misses.
 const REPLAY_BYTES: usize = 128 << 10;
@@ -116,6 +116,21 @@ impl<M: StateMachine> Restore<M> {
             parts: Some(Parts::new(None, log, state, node_id)),
             finished: false,
         })
+    }
+
+    /// Starts from an empty state instead of a snapshot. [`replay`](Self::replay) then begins at index 0.
+    pub fn skip_snapshot(&mut self) {
+        if let Some(parts) = &mut self.parts {
+            parts.staging = None;
+        }
+    }
+
+    /// Reads the state as it is loaded and replayed so far.
+    ///
+    /// # Errors
+    /// The restore has ended, or the disk failed.
+    pub fn with_view<T>(&self, read: impl FnOnce(&dyn ReadView) -> T) -> io::Result<T> {
+        self.parts.as_ref().ok_or_else(ended)?.state.with_view(read)
     }
 
     /// Takes the snapshot's next frame.

@@ -26,6 +26,7 @@ use tonic::{Code, Status};
 use super::resolver::{Resolution, resolve};
 use super::round_trips::RoundTrips;
 use super::{LinkSettings, RepeatedLog};
+use crate::metrics::{PEER_FAILURES, PEER_ROUND_TRIP_SECONDS};
 use crate::transport::Contact;
 
 /// Limits TCP and TLS handshakes and the first response together.
@@ -310,6 +311,9 @@ impl Keeper {
     }
 
     fn fail(&self, problem: PeerProblem) {
+        PEER_FAILURES
+            .with([format!("{:x}", self.route.to)])
+            .increment(1);
         self.report(&problem);
         self.state
             .send_modify(|state| (state.link, state.problem) = (None, Some(problem)));
@@ -339,12 +343,16 @@ impl Keeper {
 
     /// Measures the round trip until the member fails to respond.
     async fn measure(&self, link: &PeerLink) {
+        let member = || [format!("{:x}", self.route.to)];
+        let round_trips = PEER_ROUND_TRIP_SECONDS.with(member());
+        PEER_FAILURES.with(member()).increment(0);
         loop {
             let sent = Instant::now();
             let hello = link.hello(CONNECT_TIMEOUT).await;
             let Ok(hello) = hello.and_then(|hello| self.verified(hello)) else {
                 return;
             };
+            round_trips.record(sent.elapsed().as_secs_f64());
             self.state.send_modify(|state| {
                 state.round_trips.add(sent.elapsed());
                 state.hello = Some(Arc::new(hello));

@@ -6,6 +6,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use quorate_rpc::dns::look_up;
+use quorate_rpc::socket::{LOCAL, unix_path};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
@@ -35,7 +36,10 @@ pub(super) async fn resolve(
         let new = Resolution { sockets, problem };
         result.send_if_modified(|old| std::mem::replace(old, new.clone()) != new);
     };
-    if let Ok(socket) = address.parse() {
+    if let Some(socket) = unix_path(address)
+        .map(|_| LOCAL)
+        .or_else(|| address.parse().ok())
+    {
         publish(vec![socket], None);
         return std::future::pending().await;
     }

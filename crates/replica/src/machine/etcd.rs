@@ -102,7 +102,14 @@ pub fn etcd_change(stamped: &pb::Stamped) -> Result<Option<log::Command>, EntryE
 /// else in memory.
 pub fn is_wide(change: &log::Command) -> bool {
     match &change.command {
-        Some(Change::Put(_) | Change::Compact(_) | Change::Grant(_)) | None => false,
+        Some(
+            Change::Put(_)
+            | Change::Compact(_)
+            | Change::Grant(_)
+            | Change::Auth(_)
+            | Change::SetAlarm(_),
+        )
+        | None => false,
         Some(Change::DeleteRange(delete)) => !delete.range_end.is_empty(),
         Some(Change::Txn(txn)) => quorate_etcd::may_answer_long(txn) || has_range(txn),
         Some(
@@ -132,6 +139,15 @@ pub(super) fn first_deleted(change: &log::Command) -> Option<&[u8]> {
         Some(Change::DeleteRange(delete)) => Some(&delete.key),
         Some(Change::Txn(_) | Change::Revoke(_)) => Some(&[]),
         _ => None,
+    }
+}
+
+/// Whether a change may affect users or roles.
+pub(super) fn changes_auth(change: &log::Command) -> bool {
+    match &change.command {
+        Some(Change::Auth(_)) => true,
+        Some(Change::Import(import)) => import.auth.is_some(),
+        _ => false,
     }
 }
 

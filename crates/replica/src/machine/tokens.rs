@@ -93,10 +93,14 @@ impl KnownTokens {
         }
     }
 
+    /// The cluster's agreed time, as this replica estimates it.
+    pub fn now_ms(&self) -> u64 {
+        self.time.agreed_ms(self.pace.now_ms())
+    }
+
     /// Whether a token has expired.
     pub fn has_ended(&self, token: &KnownToken) -> bool {
-        let now_ms = self.time.agreed_ms(self.pace.now_ms());
-        now_ms.saturating_sub(token.made_ms) >= token.lives_ms
+        self.now_ms().saturating_sub(token.made_ms) >= token.lives_ms
     }
 
     /// The token with this hash. How long the search takes tells of hashes, and nothing of tokens: each has 256 random

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{AnsweredBy, Call, OnMilvus, Route, USUAL_TIMEOUT};
+use super::{AnsweredBy, Call, OnMilvus, Route, USUAL_TIMEOUT, Users};
 use crate::access::Allowed;
 
 /// A call that changes nothing.
@@ -41,6 +41,7 @@ pub(super) const fn changes(path: &'static str, open_to: Allowed, on_milvus: OnM
         is_audited,
         is_routine_for_programs: false,
         keeps_bounds: false,
+        users: Users::Root,
         has_slow_caller: false,
         sends_stream: false,
         answers_stream: false,
@@ -101,9 +102,29 @@ impl Call {
     /// Its caller's role may be bound to keys. The method checks that the request names no others, or there are no keys
     /// in its answer.
     pub(super) const fn within_bounds(self) -> Self {
-        let keeps_bounds = true;
+        let users = match self.users {
+            Users::Root => Users::All,
+            wider => wider,
+        };
         Self {
-            keeps_bounds,
+            keeps_bounds: true,
+            users,
+            ..self
+        }
+    }
+
+    /// Every etcd user may call it, although a role that is bound to keys may not.
+    pub(super) const fn for_users(self) -> Self {
+        Self {
+            users: Users::All,
+            ..self
+        }
+    }
+
+    /// As in etcd, it needs no user: clients and probes call it to find members.
+    pub(super) const fn without_user(self) -> Self {
+        Self {
+            users: Users::Anonymous,
             ..self
         }
     }

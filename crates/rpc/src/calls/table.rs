@@ -469,6 +469,37 @@ pub(super) static CALLS: &[Call] = &[
 
     // Who calls it has no token yet.
     reads("/etcdserverpb.Auth/Authenticate", EVERYBODY).gateway(&["auth/authenticate"]),
+    changes("/etcdserverpb.Auth/AuthEnable", OPERATOR, UNRELATED).gateway(&["auth/enable"]),
+    changes("/etcdserverpb.Auth/AuthDisable", OPERATOR, UNRELATED).gateway(&["auth/disable"]),
+    changes("/etcdserverpb.Auth/UserAdd", OPERATOR, UNRELATED).gateway(&["auth/user/add"]),
+    reads("/etcdserverpb.Auth/UserGet", OPERATOR)
+        .for_users()
+        .gateway(&["auth/user/get"]),
+    reads("/etcdserverpb.Auth/UserList", OPERATOR).gateway(&["auth/user/list"]),
+    changes("/etcdserverpb.Auth/UserDelete", OPERATOR, UNRELATED).gateway(&["auth/user/delete"]),
+    changes("/etcdserverpb.Auth/UserChangePassword", OPERATOR, UNRELATED)
+        .gateway(&["auth/user/changepw"]),
+    changes("/etcdserverpb.Auth/UserGrantRole", OPERATOR, UNRELATED).gateway(&["auth/user/grant"]),
+    changes("/etcdserverpb.Auth/UserRevokeRole", OPERATOR, UNRELATED)
+        .gateway(&["auth/user/revoke"]),
+    changes("/etcdserverpb.Auth/RoleAdd", OPERATOR, UNRELATED).gateway(&["auth/role/add"]),
+    reads("/etcdserverpb.Auth/RoleGet", OPERATOR)
+        .for_users()
+        .gateway(&["auth/role/get"]),
+    reads("/etcdserverpb.Auth/RoleList", OPERATOR).gateway(&["auth/role/list"]),
+    changes("/etcdserverpb.Auth/RoleDelete", OPERATOR, UNRELATED).gateway(&["auth/role/delete"]),
+    changes(
+        "/etcdserverpb.Auth/RoleGrantPermission",
+        OPERATOR,
+        UNRELATED,
+    )
+    .gateway(&["auth/role/grant"]),
+    changes(
+        "/etcdserverpb.Auth/RoleRevokePermission",
+        OPERATOR,
+        UNRELATED,
+    )
+    .gateway(&["auth/role/revoke"]),
     reads("/etcdserverpb.Auth/AuthStatus", ANY_ROLE)
         .within_bounds()
         .local()
@@ -512,7 +543,9 @@ pub(super) static CALLS: &[Call] = &[
     reads("/etcdserverpb.Lease/LeaseTimeToLive", READER)
         .within_bounds()
         .gateway(&["lease/timetolive", "kv/lease/timetolive"]),
-    reads("/etcdserverpb.Lease/LeaseLeases", READER).gateway(&["lease/leases", "kv/lease/leases"]),
+    reads("/etcdserverpb.Lease/LeaseLeases", READER)
+        .for_users()
+        .gateway(&["lease/leases", "kv/lease/leases"]),
     // The replica that gets these two waits with the caller. The leader makes their changes.
     routine("/v3lockpb.Lock/Lock", WRITER, UNRELATED)
         .within_bounds()
@@ -545,6 +578,7 @@ pub(super) static CALLS: &[Call] = &[
         .local()
         .gateway(&["election/observe"]),
     reads("/etcdserverpb.Cluster/MemberList", ANY_ROLE)
+        .without_user()
         .within_bounds()
         .local()
         .gateway(&["cluster/member/list"]),
@@ -554,6 +588,7 @@ pub(super) static CALLS: &[Call] = &[
         .local()
         .gateway(&["maintenance/alarm"]),
     reads("/etcdserverpb.Maintenance/Status", ANY_ROLE)
+        .without_user()
         .within_bounds()
         .local()
         .gateway(&["maintenance/status"]),
@@ -572,21 +607,19 @@ pub(super) static CALLS: &[Call] = &[
         .local()
         .slow_caller()
         .gateway(&["maintenance/snapshot"]),
+    // As in etcd, only the leader accepts it.
     changes("/etcdserverpb.Maintenance/MoveLeader", OPERATOR, UNRELATED)
+        .local()
         .gateway(&["maintenance/transfer-leadership"]),
-    // These only say which command of Quorate's to use.
-    reads("/etcdserverpb.Cluster/MemberAdd", ANY_ROLE)
-        .local()
+    changes("/etcdserverpb.Cluster/MemberAdd", OPERATOR, UNRELATED)
         .gateway(&["cluster/member/add"]),
-    reads("/etcdserverpb.Cluster/MemberRemove", ANY_ROLE)
-        .local()
+    changes("/etcdserverpb.Cluster/MemberRemove", OPERATOR, UNRELATED)
         .gateway(&["cluster/member/remove"]),
-    reads("/etcdserverpb.Cluster/MemberUpdate", ANY_ROLE)
-        .local()
+    changes("/etcdserverpb.Cluster/MemberUpdate", OPERATOR, UNRELATED)
         .gateway(&["cluster/member/update"]),
-    reads("/etcdserverpb.Cluster/MemberPromote", ANY_ROLE)
-        .local()
+    changes("/etcdserverpb.Cluster/MemberPromote", OPERATOR, UNRELATED)
         .gateway(&["cluster/member/promote"]),
+    // It only says how to roll back.
     reads("/etcdserverpb.Maintenance/Downgrade", ANY_ROLE)
         .local()
         .gateway(&["maintenance/downgrade"]),
@@ -605,6 +638,7 @@ pub(super) static CALLS: &[Call] = &[
     reads("/quorate.peer.v1.Peer/ReadIndex", REPLICAS),
     changes("/quorate.peer.v1.Peer/RenewLease", REPLICAS, UNRELATED),
     changes("/quorate.peer.v1.Peer/Withdraw", REPLICAS, UNRELATED),
+    changes("/quorate.peer.v1.Peer/SetAlarm", REPLICAS, UNRELATED),
     reads("/quorate.peer.v1.Peer/Activity", REPLICAS),
     reads("/quorate.peer.v1.Peer/VerifyBackup", REPLICAS),
     // Data nodes' ports.
@@ -717,24 +751,7 @@ pub(super) static PAGES: [Call; 9] = [
     reads("/version", EVERYBODY),
 ];
 
-/// A service of etcd that Quorate does not have, or not all of it.
-pub(crate) struct MissingService {
-    /// Its name in gRPC.
-    pub(crate) name: &'static str,
-    /// What its paths begin with at etcd's gateway.
-    pub(crate) gateway: &'static str,
-    /// What to do instead.
-    pub(crate) instead: &'static str,
-}
-
-/// The services of etcd that Quorate does not have, or not all of them.
-pub(crate) const MISSING_SERVICES: [MissingService; 1] = [MissingService {
-    name: "etcdserverpb.Auth",
-    gateway: "auth/",
-    instead: "etcd user management is not supported; create tokens with roles using `quorate tokens create`",
-}];
-
-/// A method of such a service, or a missing method of a service that exists. Callers of any role are told that it is
+/// A missing method of a service that exists. Callers of any role are told that it is
 /// not implemented, as clients of Milvus and etcd expect.
 pub(super) static MISSING: Call = routine("", ANY_ROLE, UNRELATED).within_bounds().local();
 /// A path that nobody serves.

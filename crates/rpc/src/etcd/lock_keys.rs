@@ -1,6 +1,7 @@
 //! The keys that lock and election requests access. A name covers the keys of all waiters for the lock, or of all
 //! candidates in the election.
 
+use quorate_etcd::KeyAccess::Write;
 use quorate_etcd::{KeyBounds, NamesKeys, candidates};
 
 use crate::proto::etcd::election::{
@@ -13,6 +14,12 @@ fn hold_candidates(bounds: &KeyBounds, name: &[u8]) -> bool {
     bounds.hold(&key, &range_end)
 }
 
+/// Whether a client may add its key among the candidates, and read the others.
+fn may_compete(bounds: &KeyBounds, name: &[u8]) -> bool {
+    let (key, range_end) = candidates(name);
+    bounds.hold(&key, &range_end) && bounds.permit(Write, &key, &range_end)
+}
+
 /// The lease that gets a key. 0 is a new one, or that of the key.
 fn given(lease: i64) -> Vec<i64> {
     match lease {
@@ -23,7 +30,7 @@ fn given(lease: i64) -> Vec<i64> {
 
 impl NamesKeys for LockRequest {
     fn keeps_to(&self, bounds: &KeyBounds) -> bool {
-        hold_candidates(bounds, &self.name)
+        may_compete(bounds, &self.name)
     }
 
     fn leases(&self) -> Vec<i64> {
@@ -33,13 +40,13 @@ impl NamesKeys for LockRequest {
 
 impl NamesKeys for UnlockRequest {
     fn keeps_to(&self, bounds: &KeyBounds) -> bool {
-        bounds.hold(&self.key, &[])
+        bounds.permit(Write, &self.key, &[])
     }
 }
 
 impl NamesKeys for CampaignRequest {
     fn keeps_to(&self, bounds: &KeyBounds) -> bool {
-        hold_candidates(bounds, &self.name)
+        may_compete(bounds, &self.name)
     }
 
     fn leases(&self) -> Vec<i64> {
@@ -50,7 +57,7 @@ impl NamesKeys for CampaignRequest {
 impl NamesKeys for ProclaimRequest {
     fn keeps_to(&self, bounds: &KeyBounds) -> bool {
         let mut keys = self.leader.iter().map(|leader| &leader.key);
-        keys.all(|key| bounds.hold(key, &[]))
+        keys.all(|key| bounds.hold(key, &[]) && bounds.permit(Write, key, &[]))
     }
 
     fn leases(&self) -> Vec<i64> {
@@ -68,7 +75,7 @@ impl NamesKeys for LeaderRequest {
 impl NamesKeys for ResignRequest {
     fn keeps_to(&self, bounds: &KeyBounds) -> bool {
         let mut keys = self.leader.iter().map(|leader| &leader.key);
-        keys.all(|key| bounds.hold(key, &[]))
+        keys.all(|key| bounds.hold(key, &[]) && bounds.permit(Write, key, &[]))
     }
 }
 

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use crate::channel::server;
-use crate::tls::incoming_within;
+use crate::socket::Listener;
+use crate::tls::{ServerTls, incoming_within};
 use crate::{AdmissionLayer, ChannelOptions, ConnectionSlots};
 use axum::Router;
 use axum::extract::State;
@@ -79,6 +80,19 @@ pub async fn serve<P: Probed>(
     options: &ChannelOptions,
     closed: CancellationToken,
 ) -> Result<(), tonic::transport::Error> {
+    serve_all(process, vec![(listener.into(), None)], options, closed).await
+}
+
+/// Like [`serve`], on several sockets, each with or without TLS.
+///
+/// # Errors
+/// The server failed.
+pub async fn serve_all<P: Probed>(
+    process: Arc<P>,
+    listeners: Vec<(Listener, Option<ServerTls>)>,
+    options: &ChannelOptions,
+    closed: CancellationToken,
+) -> Result<(), tonic::transport::Error> {
     let app = metrics_route(process.clone())
         .merge(process.clone().routes())
         .merge(probe_routes(process));
@@ -86,14 +100,13 @@ pub async fn serve<P: Probed>(
         CONNECTIONS_MAX,
         "the health port closes connections after each response",
     );
+    let accept = |(listener, tls)| incoming_within(listener, tls, "health", places.clone());
+    let connections = futures::stream::select_all(listeners.into_iter().map(accept));
     server(options)
         .accept_http1(true)
         .layer(AdmissionLayer::new(|_| true))
         .add_routes(Routes::from(app))
-        .serve_with_incoming_shutdown(
-            incoming_within(listener, None, "health", places),
-            closed.cancelled_owned(),
-        )
+        .serve_with_incoming_shutdown(connections, closed.cancelled_owned())
         .await
 }
 

@@ -7,22 +7,27 @@ mod routes;
 mod stream;
 mod value;
 
+use std::sync::Arc;
+
 use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, Uri, header};
 use http_body_util::{BodyExt, Full, Limited};
 use prost_reflect::MethodDescriptor;
 use serde_json::json;
+use tokio::sync::Semaphore;
+use tokio::time::timeout;
 use tonic::body::Body;
 use tonic::{Code, Status};
 
 use super::call::{Unanswered, answered, call, framed, http_code, turn};
 use super::method_of;
 use crate::budget::CallMemory;
-use crate::calls::Call;
+use crate::etcd::PATIENCE;
+
 use crate::codec::process_message;
 use crate::headers;
 use crate::middleware::{Handling, HttpService, Middleware, defer, pass, respond, take_ready};
 use crate::refusal::{HttpError, is_grpc};
-use routes::Found;
+pub(super) use routes::method_behind;
 
 /// Longest answer, as the gRPC message that it is made from. In JSON it can be five times as long.
 pub const ANSWER_BYTES_MAX: usize = 32 << 20;
@@ -32,9 +37,10 @@ const PASSED_ON: [&str; 3] = [headers::AUTHORIZATION, "grpc-timeout", "hasleader
 const METADATA: &str = "grpc-metadata-";
 
 /// The layer. It goes around all layers that only know gRPC.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub struct EtcdJsonLayer {
     body_bytes_max: usize,
+    slots: Option<Arc<Semaphore>>,
 }
 
 impl EtcdJsonLayer {
@@ -42,7 +48,17 @@ impl EtcdJsonLayer {
     pub fn new(request_bytes_max: usize) -> Self {
         // Base64 adds a third. The rest is for names.
         let body_bytes_max = request_bytes_max.saturating_mul(2);
-        Self { body_bytes_max }
+        Self {
+            body_bytes_max,
+            slots: None,
+        }
+    }
+
+    /// Makes requests wait while this many are open. As in etcd, all JSON requests share the limit of one connection.
+    #[must_use]
+    pub fn with_limit(self, requests_max: Option<u32>) -> Self {
+        let slots = requests_max.map(|most| Arc::new(Semaphore::new(most as usize)));
+        Self { slots, ..self }
     }
 }
 
@@ -54,20 +70,27 @@ impl Middleware for EtcdJsonLayer {
             return pass(inner, request);
         }
         let path = request.uri().path();
-        let asked = match routes::find(path) {
-            Found::Nothing => return pass(inner, request),
-            Found::Unserved(problem) => {
-                return respond(gateway_error(&Status::unimplemented(problem)));
-            }
-            Found::Call(_) if request.method() != Method::POST => {
-                return respond(not_allowed(path));
-            }
-            Found::Call(call) => call,
+        let Some(asked) = method_behind(path) else {
+            return pass(inner, request);
         };
+        if request.method() != Method::POST {
+            return respond(not_allowed(path));
+        }
         let method = method_of(asked);
         let mut inner = take_ready(inner);
-        let bytes_max = self.body_bytes_max;
+        let (bytes_max, slots) = (self.body_bytes_max, self.slots.clone());
         defer(async move {
+            let slot = match slots {
+                None => None,
+                Some(slots) => match timeout(PATIENCE, slots.acquire_owned()).await {
+                    Ok(Ok(slot)) => Some(slot),
+                    _ => {
+                        return Ok(gateway_error(&Status::resource_exhausted(
+                            "etcdserver: too many requests",
+                        )));
+                    }
+                },
+            };
             let (head, body) = request.into_parts();
             let body = match body_of(&method, body, bytes_max).await {
                 Ok(body) => body,
@@ -78,18 +101,17 @@ impl Middleware for EtcdJsonLayer {
             pass_on(&head.headers, call.headers_mut());
             let answer = inner.call(call).await?;
             Ok(match method.is_server_streaming() {
-                true => stream::answer_of(method.output(), answer).await,
+                true => stream::answer_of(method.output(), answer)
+                    .await
+                    .map(|body| {
+                        Body::new(body.map_frame(move |frame| {
+                            let _held = &slot;
+                            frame
+                        }))
+                    }),
                 false => answer_of(&method, answer, memory).await,
             })
         })
-    }
-}
-
-/// The method behind a path of the gateway.
-pub(super) fn method_behind(path: &str) -> Option<&'static Call> {
-    match routes::find(path) {
-        Found::Call(call) => Some(call),
-        Found::Nothing | Found::Unserved(_) => None,
     }
 }
 

@@ -9,7 +9,7 @@ use tonic::{Response, Streaming};
 use super::*;
 use crate::proto::quorate::peer::{
     JoinResponse, PeerResponse, ReadIndexResponse, RecordResponse, RenewLeaseResponse,
-    SnapshotProgressResponse,
+    SetAlarmRequest, SetAlarmResponse, SnapshotProgressResponse,
     peer_server::{Peer, PeerServer},
 };
 use crate::testing::{TestServer, dead_address};
@@ -154,6 +154,13 @@ impl Peer for Echo {
         &self,
         _: Request<WithdrawRequest>,
     ) -> Result<Response<crate::proto::quorate::peer::WithdrawResponse>, Status> {
+        Err(Status::unimplemented("the cluster tests cover it"))
+    }
+
+    async fn set_alarm(
+        &self,
+        _: Request<SetAlarmRequest>,
+    ) -> Result<Response<SetAlarmResponse>, Status> {
         Err(Status::unimplemented("the cluster tests cover it"))
     }
 

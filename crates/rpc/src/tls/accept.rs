@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures::Stream;
 use quorate_runtime::tasks::{run_once, run_restarting};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout};
 use tokio_stream::wrappers::ReceiverStream;
@@ -18,6 +18,10 @@ use super::incoming::ServerConnection;
 use super::server::ServerTls;
 use crate::sidecar::{self, SidecarTarget};
 use crate::slots::{ConnectionSlot, ConnectionSlots};
+use crate::socket::Listener;
+
+/// The first byte that a TLS client sends.
+const TLS_HANDSHAKE: u8 = 0x16;
 
 /// Accepted connections that wait for the server.
 const READY_MAX: usize = 64;
@@ -28,7 +32,7 @@ const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Like [`incoming_within`], without a limit on connections.
 pub fn incoming(
-    listener: TcpListener,
+    listener: impl Into<Listener>,
     tls: Option<ServerTls>,
     port: &'static str,
 ) -> impl Stream<Item = io::Result<ServerConnection>> {
@@ -37,7 +41,7 @@ pub fn incoming(
 
 /// Like [`incoming_clients`], for a port that accepts no sidecars.
 pub fn incoming_within(
-    listener: TcpListener,
+    listener: impl Into<Listener>,
     tls: Option<ServerTls>,
     port: &'static str,
     slots: ConnectionSlots,
@@ -48,12 +52,13 @@ pub fn incoming_within(
 /// The connections to a listener, encrypted if `tls` is given. A failed or slow TLS handshake is logged with the name
 /// `port`, and delays no other. An [`AdmissionLayer`](crate::AdmissionLayer) rejects connections that get no slot.
 pub fn incoming_clients(
-    listener: TcpListener,
+    listener: impl Into<Listener>,
     tls: Option<ServerTls>,
     port: &'static str,
     slots: ConnectionSlots,
     sidecars: Option<Arc<dyn SidecarTarget>>,
 ) -> impl Stream<Item = io::Result<ServerConnection>> {
+    let listener = listener.into();
     let (ready, connections) = mpsc::channel(READY_MAX);
     let acceptor = Arc::new(Acceptor {
         tls,
@@ -76,7 +81,7 @@ struct Acceptor {
 }
 
 impl Acceptor {
-    async fn run(self: &Arc<Self>, listener: &TcpListener) {
+    async fn run(self: &Arc<Self>, listener: &Listener) {
         let mut logged = None;
         while let Ok(permit) = self.ready.reserve().await {
             // Accept no faster than the server takes connections.
@@ -104,6 +109,8 @@ impl Acceptor {
         // Only for speed; the connection works without it.
         let _ = tcp.set_nodelay(true);
         let (port, has_tls) = (self.port, self.tls.is_some());
+        // The log uses etcd's words, for which operators search.
+        let side = if port == "peers" { "peer" } else { "client" };
         let limit = if has_tls {
             HANDSHAKE_TIMEOUT
         } else {
@@ -122,10 +129,10 @@ impl Acceptor {
             Ok(Ok(None)) => {}
             // TCP health checks disconnect without sending anything.
             Ok(Err(error)) if has_tls && error.kind() != io::ErrorKind::UnexpectedEof => {
-                tracing::warn!(%address, port, "rejected a connection: {}", reason(&error));
+                tracing::warn!(%address, port, "rejected connection on {side} endpoint: {}", reason(&error));
             }
             Err(_) if has_tls => {
-                tracing::warn!(%address, port, "rejected a connection: no TLS handshake within {limit:?}");
+                tracing::warn!(%address, port, "rejected connection on {side} endpoint: no TLS handshake within {limit:?}");
             }
             _ => tracing::debug!(%address, port, "connection closed before the handshake"),
         }
@@ -150,7 +157,20 @@ impl Acceptor {
             }
             is_from_sidecar = true;
         }
-        let connection = match &self.tls {
+        let mut first = [0];
+        let tls = match &self.tls {
+            Some(tls)
+                if tls.is_optional()
+                    && tcp
+                        .peek(&mut first)
+                        .await
+                        .map(|_| first != [TLS_HANDSHAKE])? =>
+            {
+                None
+            }
+            tls => tls.as_ref(),
+        };
+        let connection = match tls {
             None => ServerConnection::new(Either::Left(tcp), slot, false),
             Some(tls) => {
                 let acceptor = tls.acceptor().await;
@@ -182,12 +202,16 @@ impl Acceptor {
 /// Why a handshake failed, for the log of the side that was called.
 fn reason(error: &io::Error) -> String {
     let text = error.to_string();
-    if text.contains("UnknownIssuer") || text.contains("BadSignature") {
+    if let Some(problem) = super::verify::explain(&text) {
+        format!("its certificate {problem}")
+    } else if text.contains("UnknownIssuer") || text.contains("BadSignature") {
         format!("its certificate is signed by an unknown CA ({text})")
     } else if text.contains("received fatal alert") {
         format!("it does not accept this server's certificate ({text})")
     } else if text.contains("sent no certificates") {
         "it presented no certificate".to_owned()
+    } else if text.contains("peer is incompatible") {
+        format!("it supports none of the enabled TLS versions or cipher suites ({text})")
     } else if text.contains("corrupt message") {
         "it does not speak TLS".to_owned()
     } else {

@@ -69,7 +69,7 @@ pub(super) fn needed(
     needed
 }
 
-fn parse<'a>(certificate: &'a CertificateDer<'_>) -> Option<X509Certificate<'a>> {
+pub(super) fn parse<'a>(certificate: &'a CertificateDer<'_>) -> Option<X509Certificate<'a>> {
     Some(X509Certificate::from_der(certificate).ok()?.1)
 }
 

@@ -7,15 +7,18 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
-use tokio_rustls::rustls::crypto::{CryptoProvider, aws_lc_rs};
+use tokio_rustls::rustls::client::{VerifierBuilderError, WebPkiServerVerifier};
+use tokio_rustls::rustls::crypto::CryptoProvider;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tokio_rustls::rustls::server::WebPkiClientVerifier;
 use tokio_rustls::rustls::server::danger::ClientCertVerifier;
+use tokio_rustls::rustls::sign::{CertifiedKey, SingleCertAndKey};
 use tokio_rustls::rustls::{self, ClientConfig, RootCertStore, ServerConfig};
 
 use super::certificate::{self, Certificate, is_peer};
 use super::pem::{certificates, private_key};
-use super::{TlsError, TlsFiles, holder};
+use super::verify::{self, ClientVerifier, ServerVerifier, Trust};
+use super::{TlsError, TlsFiles, TlsOptions, TlsProtocols, holder};
 use crate::causes::with_causes;
 
 /// How long a new connection waits for the check of the files.
@@ -40,7 +43,7 @@ struct Shared {
 }
 
 /// The files, and what they are for.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Sources {
     /// The own certificate, and the authority whose callers are let in.
     pub(super) files: TlsFiles,
@@ -52,6 +55,8 @@ pub(super) struct Sources {
     pub(super) is_peer: bool,
     /// Whether callers without a certificate are let in, too.
     pub(super) admits_anonymous: bool,
+    pub(super) options: TlsOptions,
+    pub(super) protocols: TlsProtocols,
 }
 
 /// What was read last.
@@ -78,16 +83,15 @@ pub(crate) fn mark(path: &Path) -> Mark {
     Some((file.dev(), file.ino(), file.len(), times))
 }
 
-/// One provider, named on purpose: with several compiled in, rustls has no default.
-fn provider() -> Arc<CryptoProvider> {
-    Arc::new(aws_lc_rs::default_provider())
-}
-
 fn unusable(path: &Path) -> impl Fn(rustls::Error) -> TlsError {
     let path = path.to_owned();
-    move |error| TlsError::Unusable {
-        path: path.clone(),
-        problem: error.to_string(),
+    move |error| {
+        let text = error.to_string();
+        let problem = verify::explain(&text).map_or(text, |problem| format!("it {problem}"));
+        TlsError::Unusable {
+            path: path.clone(),
+            problem,
+        }
     }
 }
 
@@ -119,16 +123,38 @@ fn roots(authorities: &Authorities<'_>) -> Result<RootCertStore, TlsError> {
     Ok(roots)
 }
 
+impl<'a> Own<'a> {
+    fn read(files: &'a TlsFiles) -> Result<Option<Self>, TlsError> {
+        let read = |(path, key): (&'a Path, &Path)| {
+            Ok(Self {
+                path,
+                chain: certificates(path)?,
+                key: private_key(key)?,
+            })
+        };
+        files.cert_and_key()?.map(read).transpose()
+    }
+
+    /// The certificate for outgoing connections. Version 1 is allowed, but its key can then not be compared.
+    fn for_clients(&self, provider: &CryptoProvider) -> Result<Arc<SingleCertAndKey>, TlsError> {
+        let key = provider
+            .key_provider
+            .load_private_key(self.key.clone_key())
+            .map_err(unusable(self.path))?;
+        let certified = CertifiedKey::new(self.chain.clone(), key);
+        match certified.keys_match() {
+            Err(error) if !error.to_string().contains("UnsupportedCertVersion") => {
+                Err(unusable(self.path)(error))
+            }
+            _ => Ok(Arc::new(certified.into())),
+        }
+    }
+}
+
 impl Sources {
     fn load(&self) -> Result<Loaded, TlsError> {
-        let own = match self.files.cert_and_key()? {
-            None => None,
-            Some((cert, key)) => Some(Own {
-                path: cert,
-                chain: certificates(cert)?,
-                key: private_key(key)?,
-            }),
-        };
+        self.protocols.check()?;
+        let (own, outgoing) = (Own::read(&self.files)?, Own::read(&self.options.outgoing)?);
         if let Some(own) = own.as_ref().filter(|_| self.is_peer)
             && !own.chain.first().is_some_and(is_peer)
         {
@@ -137,17 +163,17 @@ impl Sources {
         let callers = authorities(&self.files.ca)?;
         let believed = authorities(&self.believed)?;
         let mut needed = Vec::new();
-        if let Some(own) = &own {
+        for own in own.iter().chain(&outgoing) {
             let known = [&callers[..], &believed[..]].concat();
-            needed = certificate::needed((own.path, &own.chain), &known);
+            needed.extend(certificate::needed((own.path, &own.chain), &known));
         }
-        let client = client(own.as_ref(), &believed)?;
+        let client = self.client(outgoing.as_ref().or(own.as_ref()), &believed)?;
         let to_holders = match &client {
-            None => None,
-            Some(client) => {
-                let verifier = client_verifier(&believed, false)?;
+            Some(client) if !believed.is_empty() => {
+                let verifier = self.client_verifier(&believed, false, TlsOptions::default())?;
                 Some(Arc::new(holder::config(client.clone(), verifier)))
             }
+            _ => None,
         };
         Ok(Loaded {
             server: self.server(own.as_ref(), &callers)?,
@@ -166,13 +192,14 @@ impl Sources {
             return Ok(None);
         }
         let own = own.ok_or(TlsError::Incomplete("no certificate"))?;
-        let builder = ServerConfig::builder_with_provider(provider())
-            .with_safe_default_protocol_versions()
+        let builder = ServerConfig::builder_with_provider(self.protocols.provider())
+            .with_protocol_versions(&self.protocols.versions())
             .map_err(unusable(own.path))?;
         let builder = match callers.is_empty() {
             true => builder.with_no_client_auth(),
             false => {
-                let verifier = client_verifier(callers, self.admits_anonymous)?;
+                let verifier =
+                    self.client_verifier(callers, self.admits_anonymous, self.options.clone())?;
                 builder.with_client_cert_verifier(verifier)
             }
         };
@@ -185,48 +212,99 @@ impl Sources {
 
     fn paths(&self) -> impl Iterator<Item = &PathBuf> {
         let files = &self.files;
-        let own = [&files.cert, &files.key, &files.ca];
+        let TlsOptions { crl, outgoing, .. } = &self.options;
+        let own = [
+            &files.cert,
+            &files.key,
+            &files.ca,
+            crl,
+            &outgoing.cert,
+            &outgoing.key,
+        ];
         own.into_iter().flatten().chain(&self.believed)
     }
-}
 
-/// Verifies clients' certificates by these authorities. `admits_anonymous`: clients need not show one.
-fn client_verifier(
-    authorities: &Authorities<'_>,
-    admits_anonymous: bool,
-) -> Result<Arc<dyn ClientCertVerifier>, TlsError> {
-    let roots = Arc::new(roots(authorities)?);
-    let mut verifier = WebPkiClientVerifier::builder_with_provider(roots, provider());
-    if admits_anonymous {
-        verifier = verifier.allow_unauthenticated();
+    fn trust(&self, authorities: &Authorities<'_>) -> Result<Trust, TlsError> {
+        Ok(Trust {
+            roots: authorities.iter().map(|(_, root)| root.clone()).collect(),
+            revoked: self
+                .options
+                .crl
+                .as_deref()
+                .map(verify::revoked_serials)
+                .transpose()?
+                .unwrap_or_default(),
+            algorithms: self.protocols.provider().signature_verification_algorithms,
+        })
     }
-    verifier.build().map_err(|error| TlsError::Unusable {
-        path: authorities
-            .first()
-            .map_or_else(PathBuf::new, |(path, _)| path.to_path_buf()),
-        problem: error.to_string(),
-    })
+
+    /// Verifies clients' certificates by these authorities. `admits_anonymous`: clients need not show one.
+    fn client_verifier(
+        &self,
+        authorities: &Authorities<'_>,
+        admits_anonymous: bool,
+        options: TlsOptions,
+    ) -> Result<Arc<dyn ClientCertVerifier>, TlsError> {
+        let roots = Arc::new(roots(authorities)?);
+        let mut builder =
+            WebPkiClientVerifier::builder_with_provider(roots, self.protocols.provider());
+        if admits_anonymous {
+            builder = builder.allow_unauthenticated();
+        }
+        let webpki = builder.build().map_err(unusable_authority(authorities))?;
+        Ok(Arc::new(ClientVerifier {
+            webpki,
+            trust: self.trust(authorities)?,
+            options,
+        }))
+    }
+
+    fn client(
+        &self,
+        own: Option<&Own<'_>>,
+        believed: &Authorities<'_>,
+    ) -> Result<Option<ClientConfig>, TlsError> {
+        let provider = self.protocols.provider();
+        let webpki = match believed.is_empty() {
+            true if self.options.self_signed => None,
+            true => return Ok(None),
+            false => {
+                let builder = WebPkiServerVerifier::builder_with_provider(
+                    Arc::new(roots(believed)?),
+                    provider.clone(),
+                );
+                Some(builder.build().map_err(unusable_authority(believed))?)
+            }
+        };
+        let verifier = Arc::new(ServerVerifier {
+            webpki,
+            trust: self.trust(believed)?,
+        });
+        let builder = ClientConfig::builder_with_provider(provider.clone())
+            .with_protocol_versions(&self.protocols.versions());
+        let builder = builder.map_err(|error| TlsError::Protocols(error.to_string()))?;
+        let builder = builder
+            .dangerous()
+            .with_custom_certificate_verifier(verifier);
+        let mut config = match own {
+            None => builder.with_no_client_auth(),
+            Some(own) => builder.with_client_cert_resolver(own.for_clients(&provider)?),
+        };
+        config.alpn_protocols = vec![ALPN_H2.to_vec()];
+        Ok(Some(config))
+    }
 }
 
-fn client(
-    own: Option<&Own<'_>>,
-    believed: &Authorities<'_>,
-) -> Result<Option<ClientConfig>, TlsError> {
-    let Some((path, _)) = believed.first() else {
-        return Ok(None);
-    };
-    let builder = ClientConfig::builder_with_provider(provider())
-        .with_safe_default_protocol_versions()
-        .map_err(unusable(path))?
-        .with_root_certificates(roots(believed)?);
-    let mut config = match own {
-        None => builder.with_no_client_auth(),
-        Some(own) => builder
-            .with_client_auth_cert(own.chain.clone(), own.key.clone_key())
-            .map_err(unusable(own.path))?,
-    };
-    config.alpn_protocols = vec![ALPN_H2.to_vec()];
-    Ok(Some(config))
+fn unusable_authority(
+    authorities: &Authorities<'_>,
+) -> impl FnOnce(VerifierBuilderError) -> TlsError {
+    let path = authorities
+        .first()
+        .map_or_else(PathBuf::new, |(path, _)| path.to_path_buf());
+    |error| TlsError::Unusable {
+        path,
+        problem: error.to_string(),
+    }
 }
 
 impl TlsCredentials {
@@ -287,6 +365,10 @@ impl TlsCredentials {
         // A disk that hangs delays nobody for long: what was read before still counts.
         let _ = tokio::time::timeout(READ_TIMEOUT, looking).await;
         self.0.loaded.load_full()
+    }
+
+    pub(super) fn sources(&self) -> &Sources {
+        &self.0.sources
     }
 
     /// Whether callers are asked for certificates.

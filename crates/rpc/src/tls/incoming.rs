@@ -215,7 +215,7 @@ impl Connected for ServerConnection {
             }
         };
         Caller {
-            address: tcp.peer_addr().ok(),
+            address: crate::socket::peer_address(tcp),
             name: match self.open_port {
                 Some(port) => port.client_name().to_owned(),
                 None => certificate.and_then(common_name).unwrap_or_default(),

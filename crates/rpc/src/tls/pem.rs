@@ -28,7 +28,13 @@ fn decode(bytes: &[u8]) -> String {
         [0, b'-', ..] => utf16(bytes, u16::from_be_bytes),
         _ => String::from_utf8_lossy(bytes).into_owned(),
     };
-    let text = text.strip_prefix('\u{feff}').unwrap_or(&text);
+    // Concatenated files can have a byte-order mark or UTF-16 in the middle, and no line break between them.
+    let text = match text.contains("-----BEGIN") {
+        true => text
+            .replace(['\u{feff}', '\0', char::REPLACEMENT_CHARACTER], "")
+            .replace("----------BEGIN", "-----\n-----BEGIN"),
+        false => text.replace('\u{feff}', ""),
+    };
     // A lone CR ends a line, too.
     let lines = text.split(['\n', '\r']).map(str::trim);
     lines.filter(|line| !line.is_empty()).fold(

@@ -6,7 +6,7 @@ use tokio_rustls::TlsAcceptor;
 
 use super::client::{ClientTls, Expected};
 use super::credentials::{Sources, TlsCredentials};
-use super::{PEER_NAME, TlsError, TlsFiles};
+use super::{PEER_NAME, TlsError, TlsFiles, TlsOptions, TlsProtocols};
 
 /// HTTP/2, and HTTP/1.1 beside it where both are spoken.
 const HTTP2: &[&[u8]] = &[b"h2"];
@@ -18,6 +18,7 @@ pub struct ServerTls {
     credentials: TlsCredentials,
     /// What other servers at such ports must show.
     peers: Expected,
+    is_optional: bool,
 }
 
 impl std::fmt::Debug for ServerTls {
@@ -27,6 +28,14 @@ impl std::fmt::Debug for ServerTls {
 }
 
 impl ServerTls {
+    fn new(credentials: TlsCredentials, peers: Expected) -> Self {
+        Self {
+            credentials,
+            peers,
+            is_optional: false,
+        }
+    }
+
     /// For the port of replicas: every caller shows a certificate of the authority. That it is a
     /// replica's is checked call by call, so that a caller that is refused is told why.
     ///
@@ -58,9 +67,9 @@ impl ServerTls {
             believed: vec![authority.clone()],
             served: HTTP2,
             is_peer: matches!(peers, Expected::Name(_)),
-            admits_anonymous: false,
+            ..Sources::default()
         })
-        .map(|credentials| Self { credentials, peers })
+        .map(|credentials| Self::new(credentials, peers))
     }
 
     /// For the port of clients: with an authority, callers are asked for a certificate of it, and must show one unless
@@ -79,11 +88,9 @@ impl ServerTls {
             served: HTTP,
             is_peer: false,
             admits_anonymous,
+            ..Sources::default()
         })
-        .map(|credentials| Self {
-            credentials,
-            peers: Expected::Host,
-        })
+        .map(|credentials| Self::new(credentials, Expected::Host))
     }
 
     /// For the port of a data node: every caller shows a certificate of the authority. Callers know the node by the
@@ -100,16 +107,64 @@ impl ServerTls {
             believed: vec![authority.clone()],
             served: HTTP2,
             is_peer: false,
-            admits_anonymous: false,
+            ..Sources::default()
         })
-        .map(|credentials| Self {
-            credentials,
-            peers: Expected::Host,
-        })?;
+        .map(|credentials| Self::new(credentials, Expected::Host))?;
         if own.common_name().is_empty() {
             return Err(TlsError::Nameless(files.cert.clone().unwrap_or_default()));
         }
         Ok(own)
+    }
+
+    /// For the port of replicas with self-signed certificates. Connections are encrypted, but neither side is verified.
+    ///
+    /// # Errors
+    /// A file is missing or damaged.
+    pub fn for_unverified_peers(files: &TlsFiles) -> Result<Self, TlsError> {
+        let options = TlsOptions {
+            self_signed: true,
+            ..TlsOptions::default()
+        };
+        let sources = Sources {
+            files: files.clone(),
+            served: HTTP2,
+            options,
+            ..Sources::default()
+        };
+        TlsCredentials::open(sources).map(|credentials| Self::new(credentials, Expected::Host))
+    }
+
+    /// The same with these options.
+    ///
+    /// # Errors
+    /// A file is missing or damaged, or the protocols allow no connection.
+    pub fn with_options(
+        self,
+        options: &TlsOptions,
+        protocols: &TlsProtocols,
+    ) -> Result<Self, TlsError> {
+        let sources = Sources {
+            options: options.clone(),
+            protocols: protocols.clone(),
+            ..self.credentials.sources().clone()
+        };
+        TlsCredentials::open(sources).map(|credentials| Self {
+            credentials,
+            ..self
+        })
+    }
+
+    /// The same for a port that also accepts connections without TLS.
+    #[must_use]
+    pub fn optional(self) -> Self {
+        Self {
+            is_optional: true,
+            ..self
+        }
+    }
+
+    pub(super) fn is_optional(&self) -> bool {
+        self.is_optional
     }
 
     /// Whose certificate the port shows: its common name.

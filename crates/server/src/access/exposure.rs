@@ -4,11 +4,11 @@ use std::net::SocketAddr;
 
 use quorate_rpc::proto::quorate::admin::Port;
 
-use crate::config::Config;
+use crate::config::{Config, Socket};
 
 /// Describes the ports that these settings open.
-pub(crate) fn ports(config: &Config) -> Vec<Port> {
-    let port = |purpose: &str, address: SocketAddr, tls: bool, admits: &str| Port {
+pub(crate) fn ports(config: &Config, has_etcd_auth: bool) -> Vec<Port> {
+    let port = |purpose: &str, address: &Socket, tls: bool, admits: &str| Port {
         purpose: purpose.to_owned(),
         address: address.to_string(),
         tls,
@@ -16,72 +16,92 @@ pub(crate) fn ports(config: &Config) -> Vec<Port> {
         open: false,
     };
     let has_tls = config.client_tls.cert.is_some();
-    let (clients, open) = if config.access.enabled {
-        ("clients with a role, as the role permits", false)
-    } else if has_tls && config.client_tls.ca.is_some() {
-        ("any client with a certificate, full access", false)
-    } else {
-        ("any client, full access", true)
+    let clients = |purpose, address: &Socket, tls: bool| {
+        let (admits, open) = if config.access.enabled {
+            ("clients with a role, as the role permits", false)
+        } else if has_etcd_auth {
+            (
+                "etcd's users and clients with a token, as their roles permit",
+                false,
+            )
+        } else if tls && config.client_tls.ca.is_some() {
+            ("any client with a certificate, full access", false)
+        } else {
+            ("any client, full access", true)
+        };
+        Port {
+            open,
+            ..port(purpose, address, tls, admits)
+        }
     };
     let etcd = config
-        .listen_etcd
-        .iter()
-        .map(|&address| match config.etcd_insecure {
+        .etcd_urls()
+        .into_iter()
+        .map(|url| match config.etcd_insecure {
+            true if has_etcd_auth => port(
+                "etcd",
+                &url.socket,
+                false,
+                "etcd's users, as writers of their keys",
+            ),
             true => Port {
                 open: true,
                 ..port(
                     "etcd",
-                    address,
+                    &url.socket,
                     false,
                     "any client, as a writer of etcd keys",
                 )
             },
-            false => Port {
-                open,
-                ..port("etcd", address, has_tls, clients)
-            },
+            false => clients("etcd", &url.socket, url.has_tls),
         });
     let datacoord = config.listen_datacoord.map(|address| Port {
         open: true,
         ..port(
             "datacoord",
-            address,
+            &Socket::Tcp(address),
             false,
             "any client, as a Milvus component",
         )
     });
-    let peers = if config.peer_insecure {
+    let open = config.peer_insecure || config.peer_options.self_signed;
+    let admits = if open {
         "any host, as a replica"
     } else {
         "replicas with a certificate"
     };
-    let ports = [
-        Port {
-            open,
-            ..port("clients", config.listen_client, has_tls, clients)
-        },
-        Port {
-            open: config.peer_insecure,
-            ..port("peers", config.listen_peer, !config.peer_insecure, peers)
-        },
+    let peers = config.peer_urls().into_iter().map(|url| Port {
+        open,
+        ..port("peers", &url.socket, url.has_tls, admits)
+    });
+    let health = config.health_urls().into_iter().map(|url| {
         port(
             "health",
-            config.listen_health,
-            false,
+            &url.socket,
+            url.has_tls,
             "any client, health and metrics only",
-        ),
-    ];
-    ports.into_iter().chain(etcd).chain(datacoord).collect()
+        )
+    });
+    let client = config
+        .client_socket()
+        .map(|address| clients("clients", &Socket::Tcp(address), has_tls));
+    client
+        .into_iter()
+        .chain(peers)
+        .chain(health)
+        .chain(etcd)
+        .chain(datacoord)
+        .collect()
 }
 
 /// Logs all ports in one line. The line is a warning if other machines can use a port without authentication.
-pub(crate) fn log_reach(config: &Config) {
-    let ports = ports(config);
+pub(crate) fn log_reach(config: &Config, has_etcd_auth: bool) {
+    let ports = ports(config, has_etcd_auth);
     let told: Vec<String> = ports.iter().map(text).collect();
     let told = format!("port access: {}", told.join("; "));
     let is_open = |port: &Port| {
         let address = port.address.parse::<SocketAddr>();
-        port.open && !address.is_ok_and(|address| address.ip().is_loopback())
+        port.open && address.is_ok_and(|address| !address.ip().is_loopback())
     };
     if ports.iter().any(is_open) {
         tracing::warn!("{told}. Restrict these ports to trusted machines, or see docs/security.md");
@@ -103,7 +123,7 @@ mod tests {
     use super::*;
 
     fn open(config: &Config) -> Vec<bool> {
-        ports(config).iter().map(|port| port.open).collect()
+        ports(config, false).iter().map(|port| port.open).collect()
     }
 
     #[test]

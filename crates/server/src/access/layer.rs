@@ -9,17 +9,18 @@ use std::time::Duration;
 use futures::StreamExt;
 use http::{HeaderMap, HeaderValue, StatusCode, header};
 use http_body_util::{BodyStream, StreamBody};
-use quorate_etcd::KeyBounds;
+use quorate_etcd::{EtcdRefusal, KeyBounds};
+use quorate_etcd_server::{EtcdError, permission_denied};
 use quorate_rpc::middleware::{Handling, HttpService, Middleware, defer, pass, take_ready};
 use quorate_rpc::refusal::{is_grpc, over_http};
 use quorate_rpc::status::not_applied;
 use quorate_rpc::{Call, end_with, headers};
 use tokio::time::MissedTickBehavior;
-use tonic::Status;
 use tonic::body::Body;
+use tonic::{Code, Status};
 use tower::Service;
 
-use super::gate::Gate;
+use super::gate::{AuthGeneration, Gate};
 use super::{AccessError, Authorized, Credentials};
 use crate::metrics;
 
@@ -61,10 +62,6 @@ impl RequestHead {
                 .collect(),
         }
     }
-
-    fn authorize(&self, gate: &Gate) -> Result<Authorized, AccessError> {
-        gate.authorize(&self.path, self)
-    }
 }
 
 impl Credentials for RequestHead {
@@ -74,9 +71,14 @@ impl Credentials for RequestHead {
 }
 
 /// Attaches the client's key bounds to the request, for the handler to check.
-fn attach_keys<B>(request: &mut http::Request<B>, keys: Option<KeyBounds>) {
+fn attach_keys<B>(
+    request: &mut http::Request<B>,
+    keys: Option<KeyBounds>,
+    generation: AuthGeneration,
+) {
     if let Some(keys) = keys {
         request.extensions_mut().insert(keys);
+        request.extensions_mut().insert(generation);
     }
 }
 
@@ -85,13 +87,14 @@ quorate_rpc::impl_layer!(GateLayer);
 impl Middleware for GateLayer {
     fn call<S: HttpService>(&self, inner: &mut S, mut request: http::Request<Body>) -> Handling<S> {
         let path = request.uri().path();
+        let generation = self.0.generation();
         let first = self.0.authorize(path, &request);
         // Only open-ended requests, such as watches, are checked again while they run.
         let is_long = Call::to(path).is_open_ended();
         let first = match first {
             Ok(Authorized::Unchecked) => return pass(inner, request),
             Ok(Authorized::Checked(keys)) if !is_long => {
-                attach_keys(&mut request, keys);
+                attach_keys(&mut request, keys, generation);
                 return pass(inner, request);
             }
             first => first,
@@ -103,7 +106,15 @@ impl Middleware for GateLayer {
             let admitted = match first {
                 Err(AccessError::UnknownToken) => {
                     tokio::time::sleep(TOKEN_DELAY).await;
-                    head.authorize(&gate)
+                    gate.authorize(&head.path, &head)
+                }
+                Err(
+                    AccessError::NoUser
+                    | AccessError::InvalidUserToken
+                    | AccessError::UserDenied(_),
+                ) => {
+                    gate.catch_up().await;
+                    gate.authorize(&head.path, &head)
                 }
                 first => first,
             };
@@ -111,7 +122,7 @@ impl Middleware for GateLayer {
                 Ok(admitted) => admitted.keys(),
                 Err(error) => return Ok(reject(&error, &head)),
             };
-            attach_keys(&mut request, keys);
+            attach_keys(&mut request, keys, generation);
             if !is_long {
                 return inner.call(request).await;
             }
@@ -128,8 +139,10 @@ struct Admission {
 
 impl Admission {
     fn check(&self) -> Result<(), Status> {
-        let admitted = self.head.authorize(&self.gate);
-        let rejected = |error| Status::unauthenticated(text_of(&error, &self.head.path));
+        let admitted = self.gate.authorize_again(&self.head.path, &self.head);
+        let rejected = |error| {
+            Status::unauthenticated(AccessError::to_status(&error, &self.head.path).message())
+        };
         admitted.map(drop).map_err(rejected)
     }
 
@@ -174,36 +187,37 @@ where
     })
 }
 
-/// The error message for a client of the method at `path`. etcd clients get etcd's message for an invalid token.
-fn text_of<'a>(error: &'a AccessError, path: &str) -> &'a str {
-    let is_etcd = Call::is_etcd_path(path);
-    match error {
-        AccessError::UnknownToken | AccessError::ExpiredToken(_) if is_etcd => INVALID_TOKEN,
-        error => error.text(),
+impl AccessError {
+    /// The error for a client of the method at `path`. etcd's clients get etcd's errors, on which they log in again.
+    pub(crate) fn to_status(&self, path: &str) -> Status {
+        let is_etcd = Call::is_etcd_path(path);
+        not_applied(match self {
+            Self::UnknownToken | Self::ExpiredToken(_) | Self::InvalidUserToken if is_etcd => {
+                Status::unauthenticated(INVALID_TOKEN)
+            }
+            Self::NoUser if is_etcd => EtcdError::from(EtcdRefusal::UserEmpty).to_grpc(),
+            Self::UserDenied(_) if is_etcd => permission_denied(),
+            Self::Denied(text) | Self::UserDenied(text) => Status::permission_denied(text),
+            Self::Behind => Status::unavailable(self.text()),
+            _ => Status::unauthenticated(self.text()),
+        })
     }
 }
 
 /// Builds the error response in the client's protocol, gRPC or HTTP.
 fn reject(error: &AccessError, head: &RequestHead) -> http::Response<Body> {
-    let text = text_of(error, &head.path);
-    let is_denied = matches!(error, AccessError::Denied(_));
-    let reason = if is_denied { "role" } else { "unknown" };
+    let status = error.to_status(&head.path);
+    let (code, reason) = match status.code() {
+        Code::PermissionDenied => (StatusCode::FORBIDDEN, "role"),
+        Code::Unavailable => (StatusCode::SERVICE_UNAVAILABLE, "unknown"),
+        _ => (StatusCode::UNAUTHORIZED, "unknown"),
+    };
     metrics::CLIENTS_REJECTED.with([reason]).increment(1);
     tracing::debug!(path = head.path, "rejected a request: {}", error.text());
     if is_grpc(&head.headers) {
-        let status = match error {
-            AccessError::Denied(_) => Status::permission_denied(text),
-            AccessError::Behind => Status::unavailable(text),
-            _ => Status::unauthenticated(text),
-        };
-        return not_applied(status).into_http();
+        return status.into_http();
     }
-    let code = match error {
-        AccessError::Denied(_) => StatusCode::FORBIDDEN,
-        AccessError::Behind => StatusCode::SERVICE_UNAVAILABLE,
-        _ => StatusCode::UNAUTHORIZED,
-    };
-    let mut response = over_http(code, text);
+    let mut response = over_http(code, status.message());
     if code == StatusCode::UNAUTHORIZED {
         let scheme = HeaderValue::from_static("Bearer");
         response

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use quorate_rpc::access::CertificateRoles;
 
 /// Access control for this replica.
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct AccessConfig {
     /// Whether clients need a role. If false, any client that can connect has full access.
     pub enabled: bool,
@@ -15,6 +15,20 @@ pub struct AccessConfig {
     pub operator_token: Option<PathBuf>,
     /// Additional host names that browsers may use for this replica.
     pub hosts: Vec<String>,
+    /// Whether the common name of a client certificate without a role identifies one of etcd's users.
+    pub certificate_users: bool,
+}
+
+impl Default for AccessConfig {
+    fn default() -> Self {
+        Self {
+            enabled: false,
+            certificates: CertificateRoles::default(),
+            operator_token: None,
+            hosts: Vec::new(),
+            certificate_users: true,
+        }
+    }
 }
 
 /// Parses host names separated by commas or line breaks.

@@ -3,7 +3,7 @@
 use super::ConfigError;
 
 /// The cluster that replicas with empty data directories form without `quorate init`.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct InitialCluster {
     /// The peer addresses of all members, sorted. If empty, the replica waits for `quorate init` or `member add`.
     pub members: Vec<String>,
@@ -13,6 +13,23 @@ pub struct InitialCluster {
     pub ignores_backup: bool,
     /// Whether to turn the data directory into a new single-member cluster. Later starts do not repeat this.
     pub force_new: bool,
+    /// Whether the cluster and its first members get the IDs in the etcd API that etcd would derive.
+    pub has_etcd_ids: bool,
+    /// The number of learners from which the etcd API adds no more.
+    pub learners_max: usize,
+}
+
+impl Default for InitialCluster {
+    fn default() -> Self {
+        Self {
+            members: Vec::new(),
+            token: String::new(),
+            ignores_backup: false,
+            force_new: false,
+            has_etcd_ids: false,
+            learners_max: 1,
+        }
+    }
 }
 
 impl InitialCluster {

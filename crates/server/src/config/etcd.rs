@@ -9,6 +9,7 @@ mod network;
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests;
+mod tls;
 
 use std::ffi::OsString;
 use std::path::PathBuf;
@@ -58,6 +59,8 @@ pub struct Translation {
     pub warnings: Vec<String>,
     /// `debug`, `info`, `warn` or `error`.
     pub log_level: &'static str,
+    /// Whether `--log-format` asks for JSON; `None` if it is not set.
+    pub logs_json: Option<bool>,
     /// etcd's separate WAL directory.
     pub wal_dir: Option<PathBuf>,
     /// `--print-settings`.
@@ -101,10 +104,11 @@ pub fn translate(arguments: &[OsString], variables: &[(OsString, OsString)]) -> 
     let data_dir = given
         .get("--data-dir")
         .map_or_else(|| format!("{name}.etcd"), str::to_owned);
-    out.set("--data-dir", "quorate.dataDir", data_dir);
+    out.set("--data-dir", "quorate.dataDir", &data_dir);
     out.wal_dir = given.get("--wal-dir").map(PathBuf::from);
-    out.classify(&given, network::has_tls(&given))?;
-    network::translate(&given, name, &mut out)?;
+    out.classify(&given)?;
+    network::translate(&given, name, data_dir.as_ref(), &mut out)?;
+    out.users(&given)?;
     if given.is_set("--force-new-cluster")? {
         out.set("--force-new-cluster", "quorate.cluster.forceNew", true);
     }
@@ -122,6 +126,15 @@ pub fn translate(arguments: &[OsString], variables: &[(OsString, OsString)]) -> 
             ));
         }
     };
+    out.logs_json = match given.get("--log-format") {
+        None => None,
+        Some(format @ ("json" | "console")) => Some(format == "json"),
+        Some(other) => return fail(format!("--log-format: `{other}` is not json or console")),
+    };
+    if given.is_set("--enable-v2")? {
+        out.warnings
+            .push("--enable-v2 is set, but only the v3 API is served".to_owned());
+    }
     // Quorate's own variables and `--set` take precedence.
     let has_variable = |key: &str| {
         variables
@@ -147,21 +160,17 @@ impl Translation {
     }
 
     /// Lists the ignored flags, and fails on a rejected one.
-    fn classify(&mut self, given: &Given, has_tls: bool) -> Result<()> {
+    fn classify(&mut self, given: &Given) -> Result<()> {
         for (flag, value) in given.all() {
             match flag.effect {
                 Effect::Mapped(_) => {}
                 Effect::Ignored(_) => self.ignored.push(flag.name),
-                Effect::Rejected {
-                    harmless,
-                    only_with_tls,
-                    instead,
-                } => {
+                Effect::Rejected { harmless, instead } => {
                     let is_harmless = match flag.is_switch {
                         true => !given.is_set(flag.name)?,
                         false => harmless.contains(&value),
                     };
-                    if !is_harmless && (has_tls || !only_with_tls) {
+                    if !is_harmless {
                         return fail(format!("{} is not supported: {instead}", flag.name));
                     }
                     self.ignored.push(flag.name);
@@ -191,17 +200,45 @@ impl Translation {
                 ));
             }
         }
-        for flag in [
-            "--experimental-watch-progress-notify-interval",
-            "--watch-progress-notify-interval",
-        ] {
-            // In the configuration file, a plain number means nanoseconds.
-            let interval = given
-                .get(flag)
-                .map(|text| given::duration(flag, text, Duration::from_nanos(1)));
-            if let Some(interval) = interval.transpose()?.filter(|interval| !interval.is_zero()) {
-                self.set_time(flag, "quorate.etcd.watchProgressInterval", interval);
+        const PROGRESS: &str = "--experimental-watch-progress-notify-interval";
+        // In the configuration file, a plain number means nanoseconds.
+        let interval = given
+            .get(PROGRESS)
+            .map(|text| given::duration(PROGRESS, text, Duration::from_nanos(1)));
+        if let Some(interval) = interval.transpose()?.filter(|interval| !interval.is_zero()) {
+            self.set_time(PROGRESS, "quorate.etcd.watchProgressInterval", interval);
+        }
+        Ok(())
+    }
+
+    /// Translates the flags for etcd's users.
+    fn users(&mut self, given: &Given) -> Result<()> {
+        const TOKEN: &str = "--auth-token";
+        let mut options = given.get(TOKEN).unwrap_or("simple").split(',');
+        match options.next() {
+            Some("simple") => {}
+            Some("jwt") => {
+                let ttl = options
+                    .find_map(|option| option.strip_prefix("ttl="))
+                    .unwrap_or("5m");
+                let ttl = given::duration(TOKEN, ttl, Duration::from_secs(1))?;
+                self.set_time(TOKEN, "quorate.etcd.tokenLifetime", ttl);
+                self.set_time(TOKEN, "quorate.etcd.tokenTtl", ttl);
             }
+            _ => return fail(format!("{TOKEN} must begin with simple or jwt")),
+        }
+        if let Some(seconds) = given
+            .number::<u32>("--auth-token-ttl")?
+            .filter(|seconds| *seconds > 0)
+        {
+            self.set("--auth-token-ttl", "quorate.etcd.tokenTtl", seconds);
+        }
+        // As in etcd, a cost that bcrypt does not have means the default.
+        if let Some(cost) = given
+            .number::<u32>("--bcrypt-cost")?
+            .filter(|cost| (4..=31).contains(cost))
+        {
+            self.set("--bcrypt-cost", "quorate.etcd.bcryptCost", cost);
         }
         Ok(())
     }
@@ -216,6 +253,39 @@ impl Translation {
                 "--quota-backend-bytes",
                 "quorate.etcd.quotas",
                 format!("*={bytes}"),
+            );
+            self.set(
+                "--quota-backend-bytes",
+                "quorate.etcd.quotaCountsHistory",
+                true,
+            );
+        }
+        if let Some(streams) = given
+            .number::<u32>("--max-concurrent-streams")?
+            .filter(|streams| *streams > 0)
+        {
+            self.set(
+                "--max-concurrent-streams",
+                "quorate.etcd.streamsMax",
+                streams,
+            );
+        }
+        if let Some(learners) = given.number::<u32>("--experimental-max-learners")? {
+            self.set(
+                "--experimental-max-learners",
+                "quorate.cluster.learnersMax",
+                learners,
+            );
+        }
+        const DEFRAG: &str = "--experimental-bootstrap-defrag-threshold-megabytes";
+        if let Some(megabytes) = given
+            .number::<u32>(DEFRAG)?
+            .filter(|megabytes| *megabytes > 0)
+        {
+            self.set(
+                DEFRAG,
+                "quorate.etcd.defragmentAtStart",
+                u64::from(megabytes) << 20,
             );
         }
         if let Some(operations) = given.number::<u64>("--max-txn-ops")? {

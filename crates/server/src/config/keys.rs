@@ -166,7 +166,7 @@ impl Key {
 
     /// Whether all replicas should have the same value. Addresses, paths, secrets and resource limits may differ.
     pub(super) fn is_shared(&self) -> bool {
-        const PER_REPLICA: [&str; 19] = [
+        const PER_REPLICA: [&str; 23] = [
             "access.hosts",
             "access.operatorToken",
             "advertise.",
@@ -176,7 +176,11 @@ impl Key {
             "connections",
             "dataDir",
             "disk.",
+            "access.certificateUsers",
             "etcd.clientApi",
+            "etcd.defragmentAtStart",
+            "etcd.streamsMax",
+            "tls.",
             "etcd.insecure",
             "listen.",
             "name",

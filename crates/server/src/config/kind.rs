@@ -350,6 +350,25 @@ impl Kind<Secret> for Text {
     }
 }
 
+/// A value that parses and displays itself, with a description of its syntax.
+pub(super) struct Parsed(pub(super) &'static str);
+
+impl Describe for Parsed {
+    fn describe(&self) -> String {
+        self.0.to_owned()
+    }
+}
+
+impl<T: std::str::FromStr<Err = String> + ToString> Kind<T> for Parsed {
+    fn read(&self, text: &str) -> Result<T, ValueError> {
+        Ok(text.trim().parse::<T>()?)
+    }
+
+    fn show(&self, value: &T) -> String {
+        value.to_string()
+    }
+}
+
 /// A list of host names.
 pub(super) struct Hosts;
 

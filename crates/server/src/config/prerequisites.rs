@@ -12,8 +12,11 @@ use crate::config::Config;
 /// This creates nothing, and contacts no server.
 pub fn missing(config: &Config) -> Vec<String> {
     let data_dir = config.missing_directory().map(str::to_owned);
+    // Self-signed certificates are generated at startup.
+    let is_generated = config.peer_options.self_signed || config.client_options.self_signed;
     let security = PortSecurity::read(config)
         .err()
+        .filter(|_| !is_generated)
         .map(|error| error.to_string());
     let store = &config.object_store;
     let objects = match store.url.is_empty() {

@@ -8,7 +8,41 @@ use quorate_rpc::tls::{TlsCredentials, TlsError};
 use quorate_rpc::{ServerTls, with_causes};
 
 use crate::ServerError;
-use crate::config::Config;
+use crate::config::{Config, ConfigError, self_signed};
+
+impl Config {
+    /// Rejects TLS options that would not have the effect that they promise.
+    pub(super) fn validate_tls(&self) -> Result<(), ConfigError> {
+        let fail = |problem: String| Err(ConfigError::Inconsistent(problem));
+        if let Err(error) = self.tls_protocols.check() {
+            return fail(format!("quorate.tls: {error}"));
+        }
+        for (files, options, section) in [
+            (&self.peer_tls, &self.peer_options, "quorate.peer.tls"),
+            (&self.client_tls, &self.client_options, "quorate.client.tls"),
+        ] {
+            let restricts = options.crl.is_some()
+                || !options.allowed_hosts.is_empty()
+                || !options.allowed_names.is_empty();
+            if restricts && files.ca.is_none() {
+                return fail(format!(
+                    "{section}: a revocation list and allowed names require a CA, without which no certificate is checked"
+                ));
+            }
+            if options.self_signed && files.cert.is_none() {
+                return fail(format!(
+                    "{section}.selfSigned requires cert and key, the paths of the files to generate"
+                ));
+            }
+        }
+        if self.peer_options.self_signed
+            && (self.peer_tls.ca.is_some() || !self.peer_common_names.is_empty())
+        {
+            return fail("quorate.peer.tls.selfSigned verifies no certificate, so it excludes ca and commonNames".to_owned());
+        }
+        Ok(())
+    }
+}
 
 /// The TLS configuration of this replica's ports and outgoing connections.
 pub(crate) struct PortSecurity {
@@ -23,13 +57,39 @@ pub(crate) struct PortSecurity {
 }
 
 impl PortSecurity {
-    /// Calls [`read`](Self::read), and logs a warning if TLS between replicas is disabled.
+    /// Generates self-signed certificates, calls [`read`](Self::read), and warns if replicas are not authenticated.
     pub(crate) fn load(config: &Config) -> Result<Self, ServerError> {
         if config.peer_insecure {
             tracing::warn!(
                 "TLS between replicas is disabled (quorate.peer.insecure): any host that can reach the peer port \
                  can act as a replica"
             );
+        }
+        if config.peer_options.self_signed {
+            tracing::warn!(
+                "replicas use self-signed certificates: their traffic is encrypted, but any host that can reach the peer port can act as a replica"
+            );
+        }
+        for (files, options, address) in [
+            (&config.peer_tls, &config.peer_options, config.peer_addr()),
+            (
+                &config.client_tls,
+                &config.client_options,
+                config.client_addr(),
+            ),
+        ] {
+            if options.self_signed
+                && let Ok(Some(paths)) = files.cert_and_key()
+            {
+                self_signed::ensure(paths, &address, config.self_signed_years).map_err(
+                    |error| {
+                        ServerError::Security(format!(
+                            "cannot generate {}: {error}",
+                            paths.0.display()
+                        ))
+                    },
+                )?;
+            }
         }
         Self::read(config)
     }
@@ -46,7 +106,7 @@ impl PortSecurity {
         };
         let (peer_port, peer_outgoing) = if config.peer_insecure {
             (None, None)
-        } else if peer.cert.is_none() || peer.ca.is_none() {
+        } else if peer.cert.is_none() || (peer.ca.is_none() && !config.peer_options.self_signed) {
             return Err(ServerError::Security(
                 "replicas require TLS: set quorate.peer.tls.cert, quorate.peer.tls.key and quorate.peer.tls.ca; \
                  `quorate certs` generates the files. On a trusted network, set quorate.peer.insecure: true instead"
@@ -54,9 +114,12 @@ impl PortSecurity {
             ));
         } else {
             let port = match config.peer_common_names.is_empty() {
+                _ if config.peer_options.self_signed => ServerTls::for_unverified_peers(peer),
                 true => ServerTls::for_peers(peer),
                 false => ServerTls::for_peers_by_host(peer, &config.peer_common_names),
             };
+            let port = port
+                .and_then(|port| port.with_options(&config.peer_options, &config.tls_protocols));
             let port = port.map_err(in_section("quorate.peer.tls"))?;
             let outgoing = port.client_tls();
             (Some(port), Some(outgoing))
@@ -72,6 +135,8 @@ impl PortSecurity {
             }
             // With access control, a client may present a token instead of a certificate.
             let port = ServerTls::for_clients(client, &authorities, config.access.enabled);
+            let port = port
+                .and_then(|port| port.with_options(&config.client_options, &config.tls_protocols));
             let port = port.map_err(in_section(section))?;
             let outgoing = port.client_tls();
             (Some(port), Some(outgoing))

@@ -90,9 +90,9 @@ impl Election for LockServices {
     }
 
     async fn leader(&self, request: Request<LeaderRequest>) -> GrpcResult<LeaderResponse> {
-        self.services.check_keys(&request)?;
         let host = &self.services.host;
         host.member()?.catch_up().await?;
+        self.services.check_keys(&request)?;
         let (header, elected) = elected(host, &request.into_inner().name).await?;
         let kv = elected.ok_or_else(|| Status::unknown("election: no leader"))?;
         Ok(Response::new(LeaderResponse {
@@ -104,8 +104,8 @@ impl Election for LockServices {
     type ObserveStream = BoxStream<'static, Result<LeaderResponse, Status>>;
 
     async fn observe(&self, request: Request<LeaderRequest>) -> GrpcResult<Self::ObserveStream> {
-        let bounds = self.services.gate.key_bounds(&request)?;
-        self.services.check_within(&bounds, request.get_ref())?;
+        self.services.check_keys(&request)?;
+        let bounds = self.services.gate.watch_bounds(&request)?;
         let share = watch_share(&request);
         let client = self.services.gate.client_name(&request);
         let name = request.into_inner().name;

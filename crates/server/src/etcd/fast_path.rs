@@ -31,6 +31,7 @@ use super::EtcdServices;
 use super::token_header::move_token;
 use crate::access::Credentials;
 use crate::access::browser::is_browser;
+use crate::access::gate::AuthGeneration;
 use crate::metrics::requests::RequestTimer;
 use request::KvRequest;
 
@@ -83,6 +84,7 @@ struct Accepted {
     request: KvRequest,
     /// The keys that the client may use, if roles are enabled.
     keys: Option<KeyBounds>,
+    generation: AuthGeneration,
 }
 
 /// An accepted request from a client's own connection.
@@ -133,8 +135,13 @@ impl EtcdFastPath {
             return None;
         }
         let request = KvRequest::read(path, body)?;
+        let generation = self.services.gate.generation();
         let keys = self.services.gate.authorize(path, sender).ok()?.keys();
-        Some(Accepted { request, keys })
+        Some(Accepted {
+            request,
+            keys,
+            generation,
+        })
     }
 
     /// Offers the fast path to each connection of the etcd port.
@@ -176,6 +183,11 @@ impl EtcdFastPath {
     async fn read(&self, reads: Vec<Queued>) {
         let caught_up = async { self.services.host.member()?.catch_up().await }.await;
         for (nth, Queued { accepted, exchange }) in (1..).zip(reads) {
+            // The client may have lost or gained a permission in the entries that were just applied.
+            if accepted.generation != self.services.gate.generation() {
+                exchange.take_regular_path();
+                continue;
+            }
             let result = match &caught_up {
                 Ok(()) => self.services.execute(accepted.request, accepted.keys).await,
                 Err(error) => Err(error.clone()),
@@ -287,7 +299,8 @@ impl RelayFastPath for EtcdFastPath {
         if !is_leader || !relayed.header_names().all(is_plain) {
             return None;
         }
-        let Accepted { request, keys } = self.accept(relayed.path(), relayed.body(), relayed)?;
+        let Accepted { request, keys, .. } =
+            self.accept(relayed.path(), relayed.body(), relayed)?;
         // Followers serve reads themselves.
         if request.only_reads() || self.services.has_large_response(&request) {
             return None;

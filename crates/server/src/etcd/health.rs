@@ -5,10 +5,11 @@
 
 use std::sync::Arc;
 
-use axum::extract::{RawQuery, State};
+use axum::extract::{Path, RawQuery, State};
 use axum::http::StatusCode;
 use axum::routing::get;
 use axum::{Json, Router};
+use quorate_etcd::log::NoSpace;
 use quorate_replica::consensus::RaftRole;
 use serde::Serialize;
 use tonic::Status;
@@ -43,6 +44,14 @@ pub(crate) fn liveness_routes() -> Router<Arc<Host>> {
     Router::new()
         .route("/health", get(health))
         .route("/livez", get(livez))
+        .route(
+            "/livez/{check}",
+            get(async |host, name, query| run_one(host, LIVE, name, query).await),
+        )
+        .route(
+            "/readyz/{check}",
+            get(async |host, name, query| run_one(host, READY, name, query).await),
+        )
 }
 
 #[derive(Serialize)]
@@ -69,7 +78,13 @@ fn problem(host: &Host, query: &str) -> Option<String> {
         Ok(replica) => replica,
         Err(error) => return Some(error.message().to_owned()),
     };
-    if replica.consensus().writes_forbidden().is_some() && !has(query, "exclude", "NOSPACE") {
+    let has_alarm = replica
+        .etcd()
+        .head()
+        .is_ok_and(|head| head.no_space() != NoSpace::None);
+    if (has_alarm || replica.consensus().writes_forbidden().is_some())
+        && !has(query, "exclude", "NOSPACE")
+    {
         return Some("ALARM NOSPACE".to_owned());
     }
     if has(query, "serializable", "true") {
@@ -85,6 +100,19 @@ async fn livez(State(host): State<Arc<Host>>, RawQuery(query): RawQuery) -> (Sta
 
 async fn readyz(State(host): State<Arc<Host>>, RawQuery(query): RawQuery) -> (StatusCode, String) {
     run_checks(&host, READY, &query.unwrap_or_default()).await
+}
+
+/// Runs one of `checks`, by name.
+async fn run_one(
+    State(host): State<Arc<Host>>,
+    checks: &[Check],
+    Path(name): Path<String>,
+    RawQuery(query): RawQuery,
+) -> (StatusCode, String) {
+    match checks.iter().find(|check| check.name() == name) {
+        Some(check) => run_checks(&host, &[*check], &query.unwrap_or_default()).await,
+        None => (StatusCode::NOT_FOUND, "there is no such check\n".to_owned()),
+    }
 }
 
 /// Whether a query has this parameter with this value.

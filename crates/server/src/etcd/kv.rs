@@ -8,7 +8,7 @@ use quorate_admin::trail_text;
 use quorate_etcd::api::request_op::Request as Operation;
 use quorate_etcd::api::{self, ResponseHeader};
 use quorate_etcd::{KeyBounds, NamesKeys, ReturnsKeys};
-use quorate_etcd_server::{EtcdResult, LeaseHolder, WatchAnswers, first_written};
+use quorate_etcd_server::{EtcdResult, LeaseHolder, WatchAnswers, WatchBounds, first_written};
 use quorate_rpc::proto::etcd::kv_server::Kv;
 use quorate_rpc::proto::etcd::lease_server::Lease;
 use quorate_rpc::proto::etcd::watch_server::Watch;
@@ -129,7 +129,7 @@ impl EtcdServices {
     pub(super) fn open_watch(
         &self,
         requests: impl Stream<Item = Result<api::WatchRequest, Status>> + Send + 'static,
-        bounds: KeyBounds,
+        bounds: WatchBounds,
         share: WatchShare,
         client: String,
     ) -> Result<WatchAnswers, Status> {
@@ -264,7 +264,7 @@ impl Watch for EtcdServices {
         &self,
         request: Request<Streaming<api::WatchRequest>>,
     ) -> GrpcResult<Self::WatchStream> {
-        let bounds = self.gate.key_bounds(&request)?;
+        let bounds = self.gate.watch_bounds(&request)?;
         let share = watch_share(&request);
         let client = self.gate.client_name(&request);
         let responses = self.open_watch(request.into_inner(), bounds, share, client)?;
@@ -339,7 +339,7 @@ impl Lease for EtcdServices {
 }
 
 /// Rejects a method that Quorate does not support. `instead` names the alternative.
-pub(super) fn unsupported<T>(instead: &str) -> GrpcResult<T> {
+pub(super) fn unsupported<T>(instead: &str) -> Result<T, Status> {
     Err(Status::unimplemented(format!(
         "not supported through the etcd API: {instead}"
     )))

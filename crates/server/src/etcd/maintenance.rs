@@ -2,14 +2,18 @@
 
 use std::fs::File;
 use std::io;
+use std::time::Duration;
 
 use futures::{StreamExt, TryStreamExt};
 use quorate_etcd::api::alarm_request::AlarmAction;
+use quorate_etcd::log::NoSpace;
 use quorate_etcd::{KeysHash, api};
-use quorate_etcd_server::EtcdSnapshotStream;
+use quorate_etcd_server::{EtcdSnapshotStream, permission_denied};
+use quorate_raft_store::MemberId;
 use quorate_replica::consensus::RaftRole;
 use quorate_rpc::proto::etcd::maintenance_server::Maintenance;
 use quorate_rpc::proto::quorate::admin::TransferLeaderRequest;
+use tokio::time::timeout;
 use tonic::{Request, Response, Status};
 
 use super::CLUSTER_VERSION;
@@ -20,17 +24,74 @@ use crate::config::etcd::VERSION;
 use crate::membership::changes;
 use crate::monitor;
 use crate::monitor::status::health;
+use crate::replica::leader_requests::SetNoSpace;
+
+/// How long a request for alarms waits for this replica to catch up.
+const ALARM_CATCH_UP: Duration = Duration::from_secs(1);
+
+const SNAPSHOT: &str = "/etcdserverpb.Maintenance/Snapshot";
+
+fn no_space(member_id: u64) -> api::AlarmMember {
+    api::AlarmMember {
+        member_id,
+        alarm: api::AlarmType::Nospace.into(),
+    }
+}
 
 impl EtcdServices {
-    /// The active etcd alarms. Only NOSPACE is possible: writes are rejected because disks are nearly full.
+    /// The active etcd alarms. Only NOSPACE is possible: disks or the quota are full, or an operator has activated it.
     fn alarms(&self) -> Result<Vec<api::AlarmMember>, Status> {
         let replica = self.host.member()?;
-        let consensus = replica.consensus();
-        let full = consensus.writes_forbidden().map(|_| api::AlarmMember {
-            member_id: consensus.node_id().0,
-            alarm: api::AlarmType::Nospace.into(),
-        });
-        Ok(full.into_iter().collect())
+        let head = replica.etcd().head().map_err(|error| error.to_grpc())?;
+        let member_id = match head.no_space() {
+            NoSpace::None if replica.consensus().writes_forbidden().is_none() => {
+                return Ok(Vec::new());
+            }
+            NoSpace::None => replica.own_etcd_id(),
+            NoSpace::Quota => replica.etcd_id(MemberId(head.no_space_member)),
+            NoSpace::Manual => head.no_space_member,
+        };
+        Ok(vec![no_space(member_id)])
+    }
+
+    /// Activates or disarms NOSPACE. Returns the alarm if it was active, or is now.
+    async fn change_alarm(
+        &self,
+        request: &Request<api::AlarmRequest>,
+    ) -> Result<Vec<api::AlarmMember>, Status> {
+        let api::AlarmRequest { member_id, .. } = *request.get_ref();
+        let (replica, activates) = (
+            self.host.member()?,
+            request.get_ref().action() == AlarmAction::Activate,
+        );
+        match request.get_ref().alarm() {
+            api::AlarmType::Nospace => {}
+            api::AlarmType::Corrupt if activates => {
+                return unsupported("a replica with corrupt data stops by itself");
+            }
+            _ => return Ok(Vec::new()),
+        }
+        let head = replica.etcd().head().map_err(|error| error.to_grpc())?;
+        // The alarm of full disks is not stored, and clears only when space is freed.
+        let (state, member) = match head.no_space() {
+            _ if activates => (NoSpace::Manual, member_id),
+            NoSpace::Quota | NoSpace::Manual if self.alarms()? == [no_space(member_id)] => {
+                (NoSpace::None, head.no_space_member)
+            }
+            _ => return Ok(Vec::new()),
+        };
+        if !self.gate.is_operator(request) {
+            return Err(permission_denied());
+        }
+        let who = self.gate.client_name(request);
+        tracing::info!(
+            who,
+            "requested to {} NOSPACE",
+            if activates { "activate" } else { "disarm" }
+        );
+        replica.send_to_leader(SetNoSpace(state, member)).await?;
+        replica.catch_up().await?;
+        Ok(vec![no_space(member_id)])
     }
 
     /// A hash of all keys at a revision.
@@ -54,16 +115,12 @@ impl EtcdServices {
 #[tonic::async_trait]
 impl Maintenance for EtcdServices {
     async fn alarm(&self, request: Request<api::AlarmRequest>) -> GrpcResult<api::AlarmResponse> {
-        let (action, kind) = (request.get_ref().action(), request.get_ref().alarm());
-        let mut alarms = match action {
+        // Without a leader, this replica's own state is the best answer.
+        let _ = timeout(ALARM_CATCH_UP, self.host.member()?.catch_up()).await;
+        let kind = request.get_ref().alarm();
+        let mut alarms = match request.get_ref().action() {
             AlarmAction::Get => self.alarms()?,
-            // The response lists the disarmed alarms: none, because NOSPACE clears automatically once space is freed.
-            AlarmAction::Deactivate => Vec::new(),
-            AlarmAction::Activate => {
-                return unsupported(
-                    "replicas raise alarms automatically; `quorate status` shows them",
-                );
-            }
+            AlarmAction::Activate | AlarmAction::Deactivate => self.change_alarm(&request).await?,
         };
         alarms.retain(|alarm| kind == api::AlarmType::None || kind == alarm.alarm());
         Ok(Response::new(api::AlarmResponse {
@@ -88,6 +145,8 @@ impl Maintenance for EtcdServices {
             let kind = alarm.alarm().as_str_name();
             format!("memberID:{} alarm:{kind} ", alarm.member_id)
         }));
+        let quotas = replica.etcd().quotas().map_err(|error| error.to_grpc())?;
+        let quota = quotas.iter().find(|quota| quota.prefix.is_empty());
         let disk_bytes = replica.consensus().store().disk_bytes();
         // The files are compressed, so the logical size can exceed the size on disk.
         let used_bytes = head
@@ -99,15 +158,16 @@ impl Maintenance for EtcdServices {
             version: VERSION.to_owned(),
             db_size: i64::try_from(disk_bytes).unwrap_or(i64::MAX),
             db_size_in_use: i64::try_from(used_bytes).unwrap_or(i64::MAX),
-            leader: leader.map_or(0, |(id, _)| id.0),
+            leader: leader.map_or(0, |(id, _)| replica.etcd_id(id)),
             raft_index: raft.committed_index,
             raft_term: raft.term,
             raft_applied_index: replica.node().applied_index(),
             errors,
             is_learner: raft.role == RaftRole::Learner,
             storage_version: CLUSTER_VERSION.to_owned(),
-            // There is no quota: only disk space limits the size.
-            db_size_quota: 0,
+            db_size_quota: quota.map_or(0, |quota| {
+                i64::try_from(quota.limit_bytes).unwrap_or(i64::MAX)
+            }),
             downgrade_info: Some(api::DowngradeInfo::default()),
         }))
     }
@@ -145,8 +205,15 @@ impl Maintenance for EtcdServices {
 
     type SnapshotStream = EtcdSnapshotStream;
 
-    async fn snapshot(&self, _: Request<api::SnapshotRequest>) -> GrpcResult<Self::SnapshotStream> {
+    async fn snapshot(
+        &self,
+        request: Request<api::SnapshotRequest>,
+    ) -> GrpcResult<Self::SnapshotStream> {
         self.host.member()?.catch_up().await?;
+        // Authentication may have been enabled in the entries that were just applied.
+        self.gate
+            .authorize_again(SNAPSHOT, &request)
+            .map_err(|error| error.to_status(SNAPSHOT))?;
         let services = self.clone();
         let replica = self.host.member()?;
         let snapshot = replica.etcd().snapshot(move || services.scratch());
@@ -162,8 +229,14 @@ impl Maintenance for EtcdServices {
         &self,
         request: Request<api::MoveLeaderRequest>,
     ) -> GrpcResult<api::MoveLeaderResponse> {
-        let node_id = request.into_inner().target_id;
-        let status = self.host.member()?.consensus().status();
+        let replica = self.host.member()?;
+        let (node_id, status) = (
+            replica.node_id_of(request.get_ref().target_id).0,
+            replica.consensus().status(),
+        );
+        if status.role != RaftRole::Leader {
+            return Err(Status::failed_precondition("etcdserver: not leader"));
+        }
         let mut members = status.members.iter();
         if !members.any(|(id, _, is_voter)| id.0 == node_id && *is_voter) {
             let text = "etcdserver: bad leader transferee";

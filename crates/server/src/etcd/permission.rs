@@ -1,4 +1,4 @@
-//! Checks a request's keys against the key prefixes to which the client's role is restricted.
+//! Checks a request's keys against the key prefixes of the client's role, or the permissions of its user.
 
 use quorate_etcd::{KeyBounds, NamesKeys};
 use quorate_etcd_server::permission_denied;
@@ -24,9 +24,11 @@ impl EtcdServices {
         }
         let replica = self.host.member()?;
         let mut is_within = message.keeps_to(bounds);
-        for lease in message.leases() {
-            let keeps = replica.etcd().lease_keeps_to(lease, bounds);
-            is_within &= keeps.map_err(|error| error.to_grpc())?;
+        if let Some(access) = message.lease_access(bounds) {
+            for lease in message.leases() {
+                let keeps = replica.etcd().lease_keeps_to(lease, bounds, access);
+                is_within &= keeps.map_err(|error| error.to_grpc())?;
+            }
         }
         if is_within {
             return Ok(());

@@ -21,6 +21,7 @@ use tonic::{Request, Status};
 use tower::Layer;
 
 use super::EtcdServices;
+use crate::access::gate::AuthGeneration;
 use crate::replica::host::Host;
 use crate::replica::leader_requests::retryable_status;
 
@@ -39,6 +40,7 @@ pub(crate) struct CallerChanges {
     token: Option<MetadataValue<Ascii>>,
     /// Needed when this replica leads, because the request then skips the layer that attaches the key bounds.
     bounds: Option<KeyBounds>,
+    generation: Option<AuthGeneration>,
 }
 
 impl StoreChanges {
@@ -66,6 +68,7 @@ impl StoreChanges {
             // The etcd port has already moved the `token` header to `authorization`.
             token: request.metadata().get(AUTHORIZATION).cloned(),
             bounds: request.extensions().get::<KeyBounds>().cloned(),
+            generation: request.extensions().get().copied(),
         }
     }
 }
@@ -90,6 +93,9 @@ impl CallerChanges {
         }
         if let Some(bounds) = &self.bounds {
             request.extensions_mut().insert(bounds.clone());
+        }
+        if let Some(generation) = self.generation {
+            request.extensions_mut().insert(generation);
         }
         if let Some(token) = &self.token {
             request.metadata_mut().insert(AUTHORIZATION, token.clone());

@@ -22,6 +22,7 @@ use tonic::{Code, Status};
 
 use super::changes::check_reachable;
 use super::existing_backup;
+use crate::replica::etcd_ids::DerivedIds;
 use crate::replica::host::Host;
 
 const RPC_TIMEOUT: Duration = Duration::from_secs(5);
@@ -62,7 +63,20 @@ pub(crate) async fn init(host: &Arc<Host>, mut members: Vec<Replica>) -> Result<
     reject_foreign_store(host, known_id.as_deref()).await?;
     let cluster_id = match host.identity() {
         Some(identity) => identity.cluster_id,
-        None => format!("{:032x}", rand::random::<u128>()),
+        None => {
+            // The second half is always random, so that a cluster that is formed again is never taken for the old one.
+            let is_initial = members
+                .iter()
+                .map(|it| &it.peer_address)
+                .eq(&host.config().initial_cluster.members);
+            let derived = DerivedIds::of(host.config())
+                .filter(|_| is_initial && level >= feature::MEMBER_ATTRIBUTES);
+            format!(
+                "{:016x}{:016x}",
+                derived.map_or_else(rand::random, |ids| ids.cluster),
+                rand::random::<u64>()
+            )
+        }
     };
     let node_id = |at: usize| MemberId(at as u64 + 1);
     // This replica joins first, so that a retry after a crash uses the same cluster ID.

@@ -16,7 +16,7 @@ use quorate_rpc::proto::quorate::admin::{
     PromoteMemberRequest, PromoteMemberResponse, RemoveMemberRequest, RemoveMemberResponse,
     TransferLeaderRequest, TransferLeaderResponse, UpdateMemberRequest, UpdateMemberResponse,
 };
-use quorate_rpc::proto::quorate::peer::JoinRequest;
+use quorate_rpc::proto::quorate::peer::{HelloResponse, JoinRequest};
 use tokio::sync::MutexGuard;
 use tokio::time::Instant;
 use tonic::Status;
@@ -37,6 +37,9 @@ const UP_TIMEOUT: Duration = Duration::from_secs(2);
 const HANDOVER_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long the leader waits for its loops to exit before it transfers leadership.
 const QUIET_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a change waits for another one to finish.
+const LOCK_TIMEOUT: Duration = Duration::from_secs(1);
+
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 type GrpcResult<T> = Result<T, Status>;
@@ -45,16 +48,19 @@ fn rejected(reason: impl Into<String>) -> Status {
     Status::failed_precondition(reason)
 }
 
-/// Fails instead of waiting, so that an operator notices a concurrent change.
-fn lock_changes(members: &Membership) -> GrpcResult<MutexGuard<'_, ()>> {
-    members
-        .changing
-        .try_lock()
-        .map_err(|_| rejected("a membership change is already in progress; wait for it to finish"))
+/// Waits only briefly, for the leader's own changes, so that an operator notices a concurrent change.
+pub(super) async fn lock_changes(members: &Membership) -> GrpcResult<MutexGuard<'_, ()>> {
+    tokio::time::timeout(LOCK_TIMEOUT, members.changing.lock())
+        .await
+        .map_err(|_| in_progress())
+}
+
+fn in_progress() -> Status {
+    rejected("a membership change is already in progress; wait for it to finish")
 }
 
 /// Returns the membership, or fails if a change is in progress.
-fn settled(consensus: &Consensus) -> GrpcResult<MembershipView> {
+pub(super) fn settled(consensus: &Consensus) -> GrpcResult<MembershipView> {
     require_settled(consensus.membership_view())
 }
 
@@ -65,9 +71,7 @@ fn to_status(error: ConsensusError) -> Status {
 fn require_settled(group: Result<MembershipView, ConsensusError>) -> GrpcResult<MembershipView> {
     let group = group.map_err(to_status)?;
     if group.changing {
-        return Err(rejected(
-            "a membership change is already in progress; wait for it to finish",
-        ));
+        return Err(in_progress());
     }
     Ok(group)
 }
@@ -89,7 +93,7 @@ async fn wait_until(
     }
 }
 
-async fn change(consensus: &Consensus, change: MembershipChange) -> GrpcResult<()> {
+pub(super) async fn change(consensus: &Consensus, change: MembershipChange) -> GrpcResult<()> {
     let changed = consensus.change_members(change, CHANGE_TIMEOUT).await;
     changed.map_err(change_error)
 }
@@ -113,7 +117,7 @@ pub(crate) fn check_reachable(address: &str) -> Result<(), Status> {
 }
 
 /// Validates a member's addresses, checks that this replica is the leader, and takes the membership lock.
-fn begin_change<'a>(
+async fn begin_change<'a>(
     members: &'a Membership,
     [peer, client]: [&str; 2],
 ) -> GrpcResult<(&'a Replica, MutexGuard<'a, ()>, MembershipView)> {
@@ -123,7 +127,7 @@ fn begin_change<'a>(
     check_reachable(peer)?;
     let replica = members.host.member()?;
     replica.node().epoch().map_err(|error| error.to_grpc())?;
-    let guard = lock_changes(members)?;
+    let guard = lock_changes(members).await?;
     let group = settled(replica.consensus())?;
     Ok((replica, guard, group))
 }
@@ -135,7 +139,7 @@ pub(crate) async fn add(
     request: AddMemberRequest,
 ) -> GrpcResult<AddMemberResponse> {
     let addresses = [&*request.peer_address, &*request.client_address];
-    let (replica, _guard, group) = begin_change(members, addresses)?;
+    let (replica, _guard, group) = begin_change(members, addresses).await?;
     let consensus = replica.consensus();
     for member in group.members.values() {
         check_reachable(&member.peer_addr)?;
@@ -145,6 +149,12 @@ pub(crate) async fn add(
         .iter()
         .find(|(_, member)| member.peer_addr == request.peer_address);
     let node = match known {
+        Some((node, member)) if member.client_addr.is_empty() && !group.voters.contains(node) => {
+            return Err(Status::already_exists(format!(
+                "node {node} at {} was added through the etcd API, and joins as soon as it starts",
+                member.peer_addr
+            )));
+        }
         Some((node, member)) if member.client_addr == request.client_address => {
             verify_same_node(&members.host, *node, &member.peer_addr).await?;
             *node
@@ -208,6 +218,28 @@ async fn assign_identity(
             hello.client_address, request.client_address
         )));
     }
+    check_feature_level(replica, address, &hello)?;
+    // IDs are allocated through the log and never reused. A replica that got its ID from an interrupted attempt keeps
+    // it; `join` fails if that attempt was for another cluster.
+    let node = match hello.node_id {
+        0 => allocate_id(replica).await?,
+        node if group.members.contains_key(&MemberId(node)) => {
+            return Err(rejected(format!(
+                "the replica at {address} is node {node}, which is a member at another address"
+            )));
+        }
+        node => MemberId(node),
+    };
+    join(replica, host, address, node).await?;
+    Ok(node)
+}
+
+/// Rejects a joining replica that cannot apply this cluster's log.
+pub(super) fn check_feature_level(
+    replica: &Replica,
+    address: &str,
+    hello: &HelloResponse,
+) -> GrpcResult<()> {
     let level = replica.node().state().feature_level();
     if hello.feature_level < level {
         return Err(rejected(format!(
@@ -216,40 +248,33 @@ async fn assign_identity(
             hello.feature_level
         )));
     }
-    // IDs are allocated through the log and never reused. A replica that got its ID from an interrupted attempt keeps
-    // it; `join` fails if that attempt was for another cluster.
-    let node = match hello.node_id {
-        0 => {
-            let first = replica
-                .node()
-                .epoch()
-                .map_err(|error| error.to_grpc())?
-                .alloc_ids(1)
-                .await
-                .map_err(|error| error.to_grpc())?;
-            let first = u64::try_from(first);
-            MemberId(first.map_err(|_| Status::internal("the allocated node ID is negative"))?)
-        }
-        node if group.members.contains_key(&MemberId(node)) => {
-            return Err(rejected(format!(
-                "the replica at {address} is node {node}, which is a member at another address"
-            )));
-        }
-        node => MemberId(node),
-    };
-    let cluster = host
-        .identity()
-        .ok_or_else(|| Status::internal("the leader has no cluster identity"))?
-        .cluster_id;
+    Ok(())
+}
+
+/// Allocates a node ID that no member has had.
+pub(super) async fn allocate_id(replica: &Replica) -> GrpcResult<MemberId> {
+    let epoch = replica.node().epoch().map_err(|error| error.to_grpc())?;
+    let id = epoch.alloc_ids(1).await.map_err(|error| error.to_grpc())?;
+    u64::try_from(id)
+        .map(MemberId)
+        .map_err(|_| Status::internal("the allocated node ID is negative"))
+}
+
+/// Makes the replica at `address` node `node` of this cluster. Fails if it has another identity.
+pub(super) async fn join(
+    replica: &Replica,
+    host: &Host,
+    address: &str,
+    node: MemberId,
+) -> GrpcResult<()> {
     let request = JoinRequest {
-        cluster_id: cluster,
+        cluster_id: replica.identity().cluster_id.clone(),
         node_id: node.0,
         feature_level: 0,
     };
     peer::join(address, request, host.options(), RPC_TIMEOUT)
         .await
-        .map_err(peer_error)?;
-    Ok(node)
+        .map_err(|status| peer_error(address, &status))
 }
 
 /// Raises the feature level to the highest that all members support. Does nothing if `supported` returns `None` for any
@@ -282,8 +307,8 @@ pub(crate) async fn promote(
 ) -> GrpcResult<PromoteMemberResponse> {
     let replica = members.host.member()?;
     replica.node().epoch().map_err(|error| error.to_grpc())?;
-    let _guard = lock_changes(members)?;
-    grant_vote(replica.consensus(), MemberId(request.node_id)).await?;
+    let _guard = lock_changes(members).await?;
+    grant_vote(replica.consensus(), replica.node_id_of(request.node_id)).await?;
     Ok(PromoteMemberResponse {})
 }
 
@@ -316,11 +341,11 @@ pub(crate) async fn remove(
     members: &Membership,
     request: RemoveMemberRequest,
 ) -> GrpcResult<RemoveMemberResponse> {
-    let node = MemberId(request.node_id);
     let replica = members.host.member()?;
+    let node = replica.node_id_of(request.node_id);
     let consensus = replica.consensus();
     replica.node().epoch().map_err(|error| error.to_grpc())?;
-    let _guard = lock_changes(members)?;
+    let _guard = lock_changes(members).await?;
     let group = settled(consensus)?;
     if !group.members.contains_key(&node) {
         return Err(no_member(node));
@@ -363,13 +388,13 @@ pub(crate) async fn update(
     members: &Membership,
     request: UpdateMemberRequest,
 ) -> GrpcResult<UpdateMemberResponse> {
-    let node = MemberId(request.node_id);
+    let node = members.host.member()?.node_id_of(request.node_id);
     let moved = Member {
         peer_addr: request.peer_address,
         client_addr: request.client_address,
     };
     let addresses = [&*moved.peer_addr, &*moved.client_addr];
-    let (replica, _guard, group) = begin_change(members, addresses)?;
+    let (replica, _guard, group) = begin_change(members, addresses).await?;
     let consensus = replica.consensus();
     match group.members.get(&node) {
         None => return Err(no_member(node)),
@@ -399,7 +424,7 @@ pub(crate) async fn set_client_address(
     check_address(&address).map_err(|error| Status::invalid_argument(error.to_string()))?;
     let replica = members.host.member()?;
     let consensus = replica.consensus();
-    let _guard = lock_changes(members)?;
+    let _guard = lock_changes(members).await?;
     let listed = settled(consensus)?.members.remove(&node);
     let member = Member {
         client_addr: address.clone(),
@@ -435,7 +460,11 @@ pub(crate) async fn find(
 }
 
 /// Checks that the replica at a peer address is member `node` of this cluster. Returns its client address.
-async fn verify_member(host: &Host, node: MemberId, address: &str) -> GrpcResult<String> {
+pub(super) async fn verify_member(
+    host: &Host,
+    node: MemberId,
+    address: &str,
+) -> GrpcResult<String> {
     let hello = peer::hello(address, host.options(), RPC_TIMEOUT)
         .await
         .map_err(|status| peer_error(address, &status))?;
@@ -478,7 +507,7 @@ async fn verify_same_node(host: &Host, node: MemberId, address: &str) -> GrpcRes
 }
 
 /// Describes a failed request to the replica at `address`, with a hint for TLS errors.
-fn peer_error(address: &str, status: &Status) -> Status {
+pub(super) fn peer_error(address: &str, status: &Status) -> Status {
     let meaning = quorate_rpc::tls::explain_status(status)
         .map_or_else(String::new, |meaning| format!(" ({meaning})"));
     rejected(format!(
@@ -495,14 +524,16 @@ pub(crate) async fn transfer(
     let replica = members.host.member()?;
     let consensus = replica.consensus();
     replica.node().epoch().map_err(|error| error.to_grpc())?;
-    let requested = Some(request.node_id).filter(|id| *id != 0).map(MemberId);
+    let requested = Some(request.node_id)
+        .filter(|id| *id != 0)
+        .map(|id| replica.node_id_of(id));
     if requested == Some(consensus.node_id()) {
         // The target is already the leader. The response to an earlier request may have been lost.
         return Ok(TransferLeaderResponse {
-            node_id: request.node_id,
+            node_id: consensus.node_id().0,
         });
     }
-    let _guard = lock_changes(members)?;
+    let _guard = lock_changes(members).await?;
     let group = settled(consensus)?;
     let target = choose_successor(&group, consensus, requested).await?;
     hand_over(replica, target, "an operator requested it").await?;
@@ -516,7 +547,7 @@ pub(crate) async fn hand_over_to(
     why: &str,
 ) -> GrpcResult<()> {
     let replica = members.host.member()?;
-    let _guard = lock_changes(members)?;
+    let _guard = members.changing.try_lock().map_err(|_| in_progress())?;
     hand_over(replica, successor, why).await
 }
 

@@ -2,7 +2,7 @@
 //!
 //! The new cluster has a new ID, so the other members can never rejoin. The old files are kept in a subdirectory.
 
-mod swap;
+pub(super) mod swap;
 
 use std::io;
 use std::os::unix::fs::MetadataExt;
@@ -21,7 +21,7 @@ use crate::config::Config;
 use crate::config::tls::PortSecurity;
 
 /// Marks a data directory to which `quorate.cluster.forceNew` has been applied.
-const FORCED: &str = "FORCED_NEW_CLUSTER";
+pub(super) const FORCED: &str = "FORCED_NEW_CLUSTER";
 const HELLO_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Why a directory was not recovered.

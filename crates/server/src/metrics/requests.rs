@@ -6,8 +6,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, LazyLock, OnceLock};
 use std::time::Instant;
 
+use bytes::Bytes;
 use futures::TryFutureExt;
 use http::{Request, Response};
+use http_body::Frame;
+use http_body_util::BodyExt;
 use quorate_rpc::access::Allowed;
 use quorate_rpc::middleware::{Handling, HttpService, Middleware, defer, pass};
 use quorate_rpc::{Call, headers};
@@ -36,6 +39,46 @@ declare! {
         unit: "seconds",
         question: "How long do [requests](#requests) take?",
         labels: [Label::open(&["method"])],
+    });
+
+    static GRPC_STARTED: Counter<3> = Counter::new(Metric {
+        name: "grpc_server_started_total",
+        text: "Requests to the etcd API whose response has begun",
+        publisher: Publisher::Replica,
+        unit: "requests",
+        question: "How many etcd requests are there? Minus the handled ones: how many streams are open?",
+        labels: [
+            Label::open(&["grpc_type"]),
+            Label::open(&["grpc_service"]),
+            Label::open(&["grpc_method"]),
+        ],
+    });
+
+    static GRPC_HANDLED: Counter<4> = Counter::new(Metric {
+        name: "grpc_server_handled_total",
+        text: "Completed requests to the etcd API, by gRPC status code",
+        publisher: Publisher::Replica,
+        unit: "requests",
+        question: "How many etcd requests fail?",
+        labels: [
+            Label::open(&["grpc_type"]),
+            Label::open(&["grpc_service"]),
+            Label::open(&["grpc_method"]),
+            Label::open(&["grpc_code"]),
+        ],
+    });
+
+    static GRPC_SECONDS: Histogram<3> = Histogram::new(&SECONDS, Metric {
+        name: "grpc_server_handling_seconds",
+        text: "Latency of unary requests to the etcd API, in seconds",
+        publisher: Publisher::Replica,
+        unit: "seconds",
+        question: "How long do etcd requests take?",
+        labels: [
+            Label::open(&["grpc_type"]),
+            Label::open(&["grpc_service"]),
+            Label::open(&["grpc_method"]),
+        ],
     });
 }
 
@@ -67,6 +110,8 @@ static METHODS: LazyLock<Methods> = LazyLock::new(Methods::new);
 
 struct Methods {
     names: Vec<&'static str>,
+    /// The values of the `grpc_server_*` labels, for the methods of the etcd API.
+    grpc_labels: Vec<Option<[&'static str; 3]>>,
     by_name: HashMap<&'static str, MethodId>,
     by_path: HashMap<&'static str, (MethodId, &'static Call)>,
 }
@@ -79,6 +124,7 @@ impl Methods {
     fn new() -> Self {
         let mut all = Self {
             names: Vec::new(),
+            grpc_labels: Vec::new(),
             by_name: HashMap::new(),
             by_path: HashMap::new(),
         };
@@ -89,6 +135,7 @@ impl Methods {
             let id = *all.by_name.entry(name).or_insert(next);
             if id == next {
                 all.names.push(name);
+                all.grpc_labels.push(grpc_labels(call));
             }
             if call.open_to != Allowed::Replicas {
                 all.by_path.insert(call.path, (id, call));
@@ -98,7 +145,25 @@ impl Methods {
     }
 }
 
+fn grpc_labels(call: &Call) -> Option<[&'static str; 3]> {
+    let (service, method) = call
+        .path
+        .strip_prefix('/')?
+        .split_once('/')
+        .filter(|_| Call::is_etcd_path(call.path))?;
+    let kind = match (call.sends_stream, call.answers_stream) {
+        (true, _) => "bidi_stream",
+        (false, true) => "server_stream",
+        (false, false) => "unary",
+    };
+    Some([kind, service, method])
+}
+
 impl MethodId {
+    fn grpc_labels(self) -> Option<[&'static str; 3]> {
+        *METHODS.grpc_labels.get(usize::from(self.0))?
+    }
+
     /// The method with this name, if this release knows it.
     pub(crate) fn named(name: &str) -> Option<Self> {
         METHODS.by_name.get(name).copied()
@@ -118,7 +183,9 @@ impl MethodId {
 struct MethodMetrics {
     by_code: [AtomicU64; CODES.len()],
     /// Registered on first use, so that unused methods have no series.
-    seconds: OnceLock<HistogramSeries>,
+    seconds: OnceLock<(HistogramSeries, Option<HistogramSeries>)>,
+    /// How the streams of responses have ended.
+    ended_by_code: [AtomicU64; CODES.len()],
 }
 
 /// Per-method counts and latencies of the client requests since this process started.
@@ -165,6 +232,31 @@ impl RequestMetrics {
                     REQUESTS.with([id.name(), code]).absolute(count);
                 }
             }
+            if let Some(labels) = id.grpc_labels() {
+                self.publish_grpc(id, labels, counts);
+            }
+        }
+    }
+
+    fn publish_grpc(&self, id: MethodId, labels: [&'static str; 3], counts: [u64; CODES.len()]) {
+        let [kind, service, method] = labels;
+        GRPC_STARTED.with(labels).absolute(counts.iter().sum());
+        for ((code, count), ended) in CODES
+            .into_iter()
+            .zip(counts)
+            .zip(&self.0[usize::from(id.0)].ended_by_code)
+        {
+            // A stream that has begun is handled only when it ends.
+            let count = if kind != "unary" && code == "OK" {
+                0
+            } else {
+                count
+            } + ended.load(Ordering::Relaxed);
+            if count > 0 || ALWAYS_PUBLISHED.contains(&code) {
+                GRPC_HANDLED
+                    .with([kind, service, method, code])
+                    .absolute(count);
+            }
         }
     }
 
@@ -204,11 +296,66 @@ impl Drop for RequestTimer {
         };
         method.by_code[code as usize].fetch_add(1, Ordering::Relaxed);
         if let Some(began) = self.began {
-            let series = method
-                .seconds
-                .get_or_init(|| REQUEST_SECONDS.with([self.id.name()]));
-            series.record(began.elapsed().as_secs_f64());
+            let (series, grpc) = method.seconds.get_or_init(|| {
+                (
+                    REQUEST_SECONDS.with([self.id.name()]),
+                    self.id
+                        .grpc_labels()
+                        .map(|labels| GRPC_SECONDS.with(labels)),
+                )
+            });
+            let seconds = began.elapsed().as_secs_f64();
+            std::iter::once(series)
+                .chain(grpc)
+                .for_each(|series| series.record(seconds));
         }
+    }
+}
+
+/// Records the end of a stream of responses when dropped. Without trailers, the client has canceled it.
+struct StreamEnd {
+    metrics: Arc<RequestMetrics>,
+    id: MethodId,
+    code: Code,
+}
+
+impl StreamEnd {
+    fn observe(&mut self, frame: &Frame<Bytes>) {
+        if let Some(code) = frame
+            .trailers_ref()
+            .and_then(|trailers| trailers.get("grpc-status"))
+        {
+            self.code = Code::from_bytes(code.as_bytes());
+        }
+    }
+}
+
+impl Drop for StreamEnd {
+    fn drop(&mut self) {
+        self.metrics.0[usize::from(self.id.0)].ended_by_code[self.code as usize]
+            .fetch_add(1, Ordering::Relaxed);
+    }
+}
+
+/// Records a request whose response has begun.
+fn finish(timer: RequestTimer, response: Response<Body>) -> Response<Body> {
+    let (code, id) = (code_of(&response), timer.id);
+    let is_stream =
+        code == Some(Code::Ok) && id.grpc_labels().is_some_and(|[kind, ..]| kind != "unary");
+    let end = is_stream.then(|| StreamEnd {
+        metrics: timer.metrics.clone(),
+        id,
+        code: Code::Cancelled,
+    });
+    timer.finish(code);
+    match end {
+        None => response,
+        Some(mut end) => response.map(|body| {
+            Body::new(body.map_frame(move |frame| {
+                end.observe(&frame);
+                frame
+            }))
+        }),
     }
 }
 
@@ -243,7 +390,7 @@ impl Middleware for MetricsLayer {
             return defer(
                 inner
                     .call(request)
-                    .inspect_ok(|response| timer.finish(code_of(response))),
+                    .map_ok(|response| finish(timer, response)),
             );
         }
         pass(inner, request)

@@ -141,7 +141,10 @@ fn alarms(host: &Host, replica: &Replica, replicas: &[ReplicaState]) -> Vec<Find
             check: &format!("alarm-{name}"),
             severity: match alarm {
                 Alarm::SettingsDiffer => return None,
-                Alarm::ReadOnly | Alarm::FilesMissing | Alarm::BackupUnverified => Critical,
+                Alarm::ReadOnly
+                | Alarm::QuotaFull
+                | Alarm::FilesMissing
+                | Alarm::BackupUnverified => Critical,
                 _ => Warning,
             },
             text: &format!("the alarm {name} is active"),

@@ -160,7 +160,27 @@ fn least_free_bytes(replica: &Replica) -> Option<u64> {
         .min()
 }
 
+/// Rewrites the tables at startup if that can free at least `threshold` bytes.
+async fn defragment_at_start(monitor: &Monitor, replica: &Replica, threshold: u64) {
+    let Ok(head) = replica.etcd().head() else {
+        return;
+    };
+    let freeable = replica
+        .consensus()
+        .store()
+        .disk_bytes()
+        .saturating_sub(held_bytes(&head));
+    if freeable < threshold {
+        tracing::info!(freeable, threshold, "Skipping defragmentation");
+    } else {
+        monitor.reclaimed.lock().await.rewrite(replica, &head).await;
+    }
+}
+
 pub(super) async fn watch(monitor: &Monitor, replica: &Replica) -> Infallible {
+    if let Some(threshold) = monitor.host.config().etcd_defragment_at_start {
+        defragment_at_start(monitor, replica, threshold).await;
+    }
     let consensus = replica.consensus();
     let mut tick = tokio::time::interval(INTERVAL);
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);

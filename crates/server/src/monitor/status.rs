@@ -54,7 +54,7 @@ pub(crate) fn status(host: &Host) -> StatusResponse {
     status.health = health.condition.name().into();
     status.alarms = health.alarm_lines();
     status.health_reason = health.reason;
-    status.ports = exposure::ports(host.config());
+    status.ports = exposure::ports(host.config(), host.has_etcd_auth());
     status.etcd_address = host.config().etcd_addr().unwrap_or_default();
     status
 }
@@ -190,6 +190,9 @@ fn alarms(host: &Host) -> Vec<(Alarm, String)> {
             .map(|text| (Alarm::Clock, text)),
     );
     alarms.extend(backup_alarms(replica));
+    let quotas = replica.etcd().quota_alarms();
+    alarms.extend(quotas.full.map(|text| (Alarm::QuotaFull, text)));
+    alarms.extend(quotas.low.map(|text| (Alarm::QuotaLow, text)));
     let misplaced = replica.address_mismatch(host.config());
     alarms.extend(misplaced.map(|text| (Alarm::AddressChanged, text)));
     alarms.sort();

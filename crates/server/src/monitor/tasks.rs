@@ -10,10 +10,10 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::history::sampler;
 use super::{
-    Monitor, backup, data, disk_space, level, log, network, objects, peers, replica_events,
+    Monitor, backup, data, disk_space, level, log, network, objects, peers, replica_events, scrape,
     settings, space, steer,
 };
-use crate::membership::{attributes, existing_backup};
+use crate::membership::{announced, attributes, existing_backup};
 use crate::replica::host::Host;
 use crate::replica::{Replica, lost_entries, resolved_peers};
 
@@ -55,6 +55,8 @@ pub(crate) async fn run(monitor: &Arc<Monitor>) -> String {
         it = run_restarting("disk-duty", || steer::watch(monitor, replica)) => never(it),
         it = run_restarting("network", || network::watch(host, replica)) => never(it),
         it = run_restarting("member-attributes", || attributes::publish(members, replica)) => never(it),
+        it = run_restarting("announced-members", || announced::complete(members, replica)) => never(it),
+        it = run_restarting("leader-changes", || scrape::count_leader_changes(replica)) => never(it),
         it = run_restarting("resolved-peers", || resolved_peers::keep_current(directory, replica.links())) => never(it),
         it = run_restarting("disk-space", || space::watch(monitor, replica)) => never(it),
         it = run_restarting("log-size", || log::watch(host, replica)) => never(it),

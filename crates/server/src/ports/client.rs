@@ -15,10 +15,10 @@ use quorate_rpc::proto::quorate::keys::keys_server::KeysServer;
 use quorate_rpc::proto::quorate::meta::meta_server::MetaServer;
 use quorate_rpc::proto::quorate::node::nodes_server::NodesServer;
 use quorate_rpc::proto::quorate::oracle::oracle_server::OracleServer;
+use quorate_rpc::socket::Listener;
 use quorate_rpc::tls::{OpenPort, incoming_clients};
 use quorate_rpc::{AdmissionLayer, BudgetLayer, JsonLayer, RelayLayer, serve_port};
 use quorate_runtime::tasks::run_restarting;
-use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 use tonic::codec::CompressionEncoding;
 use tonic::service::Routes;
@@ -27,7 +27,7 @@ use tower::ServiceBuilder;
 use tower::util::{BoxCloneService, MapRequestLayer, MapResponseLayer};
 
 use super::consistency::ConsistencyLayer;
-use super::context::{ClientService, PortContext, move_to_current_runtime};
+use super::context::{ClientService, PortContext};
 use super::health::{self, GrpcHealth};
 use super::response_stamp::StampLayer;
 use super::sidecar::SidecarPort;
@@ -121,13 +121,13 @@ pub(super) fn service(context: &PortContext, closed: &CancellationToken) -> Clie
 /// Serves the client port and, with the same services, the DataCoord port.
 pub(super) async fn serve(
     context: PortContext,
-    (client, datacoord): (TcpListener, Option<TcpListener>),
+    (client, datacoord): (Option<Listener>, Option<Listener>),
     service: ClientService,
     closed: CancellationToken,
 ) -> String {
     let (client, datacoord) = match (
-        move_to_current_runtime(client),
-        datacoord.map(move_to_current_runtime).transpose(),
+        client.map(Listener::move_to_current_runtime).transpose(),
+        datacoord.map(Listener::move_to_current_runtime).transpose(),
     ) {
         (Ok(client), Ok(datacoord)) => (client, datacoord),
         (Err(error), _) | (_, Err(error)) => {
@@ -149,7 +149,9 @@ pub(super) async fn serve(
             Some(sidecars.clone()),
         )
     };
-    let callers = accept(client, tls, "clients");
+    // Without a listener the stream must not end, because this task also runs the loops below.
+    let callers = client.map(|listener| accept(listener, tls, "clients"));
+    let callers = futures::stream::select_all(callers).chain(futures::stream::pending());
     let components = datacoord.map(|listener| accept(listener, None, "Milvus components"));
     let components = futures::stream::select_all(components)
         .map_ok(|caller| caller.at_open_port(OpenPort::DataCoord));

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use quorate_etcd_server::{client_status, no_leader};
 use quorate_rpc::etcd::ErrorMapper;
 use quorate_rpc::{CallBudget, ConnectionSlots, ForwardLayer};
-use tokio::net::TcpListener;
+
 use tonic::body::Body;
 use tower::util::BoxCloneService;
 
@@ -89,9 +89,4 @@ impl PortContext {
             response
         }
     }
-}
-
-/// Moves a listener to the current runtime. It was bound in Raft's runtime, which every new connection would wake.
-pub(super) fn move_to_current_runtime(listener: TcpListener) -> std::io::Result<TcpListener> {
-    listener.into_std().and_then(TcpListener::from_std)
 }

@@ -17,10 +17,10 @@ use quorate_rpc::proto::etcd::lease_server::LeaseServer;
 use quorate_rpc::proto::etcd::lock::lock_server::LockServer;
 use quorate_rpc::proto::etcd::maintenance_server::MaintenanceServer;
 use quorate_rpc::proto::etcd::watch_server::WatchServer;
+use quorate_rpc::socket::Listener;
 use quorate_rpc::tls::{OpenPort, incoming_clients};
-use quorate_rpc::{AdmissionLayer, BudgetLayer, Call, StreamLayer, serve_port};
+use quorate_rpc::{AdmissionLayer, BudgetLayer, Call, ServerTls, StreamLayer, serve_port};
 use quorate_runtime::tasks::run_restarting;
-use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 use tonic::codec::CompressionEncoding;
@@ -28,7 +28,7 @@ use tonic::service::Routes;
 use tower::ServiceBuilder;
 use tower::util::{MapRequestLayer, MapResponseLayer};
 
-use super::context::{ClientService, ERROR_MAPPER, PortContext, move_to_current_runtime};
+use super::context::{ClientService, ERROR_MAPPER, PortContext};
 use super::fallback;
 use super::sidecar::SidecarPort;
 use crate::access::browser::BrowserLayer;
@@ -81,11 +81,16 @@ pub(super) fn with_services(routes: Routes, context: &PortContext) -> Routes {
 /// Serves the etcd port until `closed` is canceled. Returns why it stopped.
 pub(super) async fn serve(
     context: PortContext,
-    listeners: Vec<TcpListener>,
+    listeners: Vec<(Listener, Option<ServerTls>)>,
     client_api: ClientService,
     closed: CancellationToken,
 ) -> String {
-    let listeners: Vec<_> = match listeners.into_iter().map(move_to_current_runtime).collect() {
+    let moved = |(listener, tls): (Listener, _)| {
+        listener
+            .move_to_current_runtime()
+            .map(|listener| (listener, tls))
+    };
+    let listeners: Vec<_> = match listeners.into_iter().map(moved).collect() {
         Ok(listeners) => listeners,
         Err(error) => return format!("cannot serve the etcd port: {error}"),
     };
@@ -100,15 +105,15 @@ pub(super) async fn serve(
         .merge(gateway::routes(host.clone()))
         .merge(metrics.unwrap_or_default());
     let is_open = host.config().etcd_insecure;
-    let tls = host.security().client_port.clone().filter(|_| !is_open);
+
     let sidecars = Arc::new(SidecarPort {
         host: host.clone(),
         is_etcd_port: true,
     });
-    let accept = |listener| {
+    let accept = |(listener, tls)| {
         incoming_clients(
             listener,
-            tls.clone(),
+            tls,
             "etcd clients",
             context.slots.clone(),
             Some(sidecars.clone()),
@@ -124,7 +129,11 @@ pub(super) async fn serve(
         std::future::ready(caller.and_then(|caller| admitting.admit(caller)))
     });
     let mut settings = client_port_settings();
-    settings.calls_max = REQUESTS_MAX;
+    let limit = host
+        .config()
+        .etcd_streams_max
+        .filter(|most| *most < REQUESTS_MAX);
+    settings.calls_max = limit.unwrap_or(REQUESTS_MAX);
     settings.given_up_max = REQUESTS_MAX;
     let service = ServiceBuilder::new()
         .layer(MapResponseLayer::new(in_gateway_form))
@@ -133,7 +142,7 @@ pub(super) async fn serve(
         .layer(AdmissionLayer::new(|_| false))
         .layer(BrowserLayer(host.clone()))
         .layer(BudgetLayer(context.budget.clone()))
-        .layer(EtcdJsonLayer::new(host.config().etcd.request_bytes_max))
+        .layer(EtcdJsonLayer::new(host.config().etcd.request_bytes_max).with_limit(limit))
         .layer(MapRequestLayer::new(token_header::with_bearer_token))
         .layer(StreamLayer {
             most: STREAMS_MAX as usize,

@@ -6,7 +6,7 @@ use axum::body::Body;
 use axum::extract::{Request, State};
 use axum::http::StatusCode;
 use axum::middleware::Next;
-use axum::response::Response;
+use axum::response::{IntoResponse, Response};
 use quorate_rpc::refusal::{is_grpc, over_http};
 
 use crate::console::{self, Sender, cors};
@@ -16,6 +16,10 @@ use crate::replica::host::Host;
 pub(crate) async fn grpc_only(request: Request, next: Next) -> Response {
     if is_grpc(request.headers()) {
         return next.run(request).await;
+    }
+    // Client libraries match on this text of etcd's gateway.
+    if request.uri().path().starts_with("/v3") {
+        return (StatusCode::NOT_FOUND, "Not Found\n").into_response();
     }
     let problem = format!("there is nothing at {}", request.uri().path());
     over_http(StatusCode::NOT_FOUND, &problem).map(Body::new)

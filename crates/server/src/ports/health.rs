@@ -2,14 +2,15 @@
 
 use std::convert::Infallible;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use futures::StreamExt;
 use futures::future::BoxFuture;
 use futures::stream::{self, BoxStream};
+use quorate_rpc::ServerTls;
 use quorate_rpc::health::{ProbeReport, Probed};
 use quorate_rpc::proto::milvus::data::data_coord_server::DataCoordServer;
-use tokio::net::TcpListener;
+use quorate_rpc::socket::Listener;
 use tokio_util::sync::CancellationToken;
 use tonic::server::NamedService;
 use tonic::{Request, Response, Status};
@@ -22,10 +23,14 @@ use crate::monitor::Condition;
 use crate::monitor::Monitor;
 use crate::monitor::scrape;
 use crate::monitor::status::health;
+use crate::process::systemd;
 use crate::replica::host::Host;
 
 /// Time between two checks of this replica's condition.
 const INTERVAL: Duration = Duration::from_millis(100);
+
+/// How long `systemctl start` waits for a replica to serve.
+const STARTUP_MAX: Duration = Duration::from_secs(10);
 
 impl Probed for Monitor {
     /// A replica is ready if it can serve clients. One with a full disk is still ready, because it serves reads.
@@ -49,19 +54,20 @@ impl Probed for Monitor {
 /// Serves the health port until `closed` is canceled. Returns why it stopped.
 pub(super) async fn serve(
     monitor: Arc<Monitor>,
-    listener: TcpListener,
+    listeners: Vec<(Listener, Option<ServerTls>)>,
     closed: CancellationToken,
 ) -> String {
     let options = monitor.host.options();
-    match quorate_rpc::health::serve(monitor.clone(), listener, options, closed).await {
+    match quorate_rpc::health::serve_all(monitor.clone(), listeners, options, closed).await {
         Ok(()) => "the health port stopped serving".to_owned(),
         Err(error) => format!("the health port stopped serving: {error}"),
     }
 }
 
-/// Logs each change of this replica's condition.
+/// Logs each change of this replica's condition, and reports the end of its startup to systemd.
 pub(crate) async fn log_readiness(host: &Host) -> Infallible {
     let mut logged = None;
+    let (started, mut is_notified, mut has_served) = (Instant::now(), false, false);
     let mut tick = tokio::time::interval(INTERVAL);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
@@ -73,6 +79,18 @@ pub(crate) async fn log_readiness(host: &Host) -> Infallible {
             other => tracing::info!("not ready: {}: {}", other.name(), health.reason),
         }
         logged = Some(health.condition);
+        let is_ready = health.condition == Condition::Ready;
+        if is_ready && !std::mem::replace(&mut has_served, true) && host.config().has_etcd_port() {
+            // Scripts wait for this line of etcd's.
+            tracing::info!("ready to serve client requests");
+        }
+        // etcd's deployers expect a member that serves. Quorate's own unit must also start before `quorate init`, and
+        // without a quorum.
+        let may_wait = !host.config().etcd_client_api
+            && (health.condition == Condition::WaitingForInit || started.elapsed() > STARTUP_MAX);
+        if (is_ready || may_wait) && !std::mem::replace(&mut is_notified, true) {
+            systemd::notify_ready();
+        }
     }
 }
 

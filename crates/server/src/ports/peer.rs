@@ -20,9 +20,9 @@ use quorate_rpc::proto::quorate::peer::{
     ActivityRequest, ActivityResponse, Alarm, HealthRequest, HealthResponse, HelloRequest,
     HelloResponse, JoinRequest, JoinResponse, PeerRequest, PeerResponse, ReadIndexRequest,
     ReadIndexResponse, RecordRequest, RecordResponse, RenewLeaseRequest, RenewLeaseResponse,
-    SharedSettings, SnapshotPart, SnapshotProgressRequest, SnapshotProgressResponse,
-    StandingRequest, StandingResponse, VerifyBackupRequest, VerifyBackupResponse, WithdrawRequest,
-    WithdrawResponse, snapshot_part::Part,
+    SetAlarmRequest, SetAlarmResponse, SharedSettings, SnapshotPart, SnapshotProgressRequest,
+    SnapshotProgressResponse, StandingRequest, StandingResponse, VerifyBackupRequest,
+    VerifyBackupResponse, WithdrawRequest, WithdrawResponse, snapshot_part::Part,
 };
 use quorate_rpc::tls::Caller;
 use tokio::sync::oneshot;
@@ -38,9 +38,9 @@ use crate::monitor::backup;
 use crate::monitor::status::health;
 use crate::replica::Replica;
 use crate::replica::host::Host;
-use crate::replica::leader_requests;
+use crate::replica::leader_requests::{self, LeaderRequest, SetNoSpace};
 
-pub(super) use port::serve;
+pub(super) use port::{PeerSocket, serve};
 
 struct PeerService {
     host: Arc<Host>,
@@ -84,7 +84,11 @@ impl PeerService {
     fn authenticate(&self, caller: Option<&Caller>) -> Result<(), Status> {
         let names = &self.host.config().peer_common_names;
         let error = match caller {
-            _ if self.host.security().peer_port.is_none() => None,
+            _ if self.host.security().peer_port.is_none()
+                || self.host.config().peer_options.self_signed =>
+            {
+                None
+            }
             Some(caller) if names.is_empty() => caller.refusal(),
             Some(caller) if names.iter().any(|name| name == "*" || *name == caller.name) => None,
             Some(caller) => Some(format!(
@@ -363,6 +367,24 @@ impl Peer for PeerService {
         let withdrawing = async move { leader_requests::withdraw(&replica, request).await };
         self.off_raft(withdrawing).await??;
         Ok(Response::new(WithdrawResponse {}))
+    }
+
+    async fn set_alarm(
+        &self,
+        request: Request<SetAlarmRequest>,
+    ) -> Result<Response<SetAlarmResponse>, Status> {
+        let SetAlarmRequest { route, alarm } = request.into_inner();
+        let (replica, alarm) = (
+            self.addressee(route.as_ref())?.clone(),
+            alarm.unwrap_or_default(),
+        );
+        let setting = async move {
+            SetNoSpace(alarm.no_space(), alarm.member)
+                .execute_locally(&replica)
+                .await
+        };
+        self.off_raft(setting).await??;
+        Ok(Response::new(SetAlarmResponse {}))
     }
 
     async fn activity(

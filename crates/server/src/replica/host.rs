@@ -15,7 +15,7 @@ use quorate_runtime::Opaque;
 use tokio::sync::{Mutex, SetOnce};
 use tonic::Status;
 
-use super::{Replica, markers};
+use super::{Replica, etcd_guard, markers};
 use crate::ServerError;
 use crate::config::tls::PortSecurity;
 use crate::config::{Config, Running};
@@ -49,11 +49,11 @@ struct Readiness {
 impl Host {
     /// Opens the data directory.
     pub(crate) fn open(
+        config: Config,
         settings: Arc<Running>,
         threads: Handles,
         files: FileBudget,
     ) -> Result<Arc<Self>, ServerError> {
-        let config = settings.config();
         let security = PortSecurity::load(&config)?;
         let data_dir = DataDir::open(&config.data_dir)?;
         markers::check(&data_dir)?;
@@ -95,6 +95,7 @@ impl Host {
         let Some(identity) = self.data_dir.identity() else {
             return Ok(());
         };
+        etcd_guard::block_etcd(self.data_dir.path());
         let replica = Replica::start(
             &self.config,
             &self.data_dir,
@@ -163,6 +164,12 @@ impl Host {
         self.replica().is_some_and(|replica| replica.is_caught_up())
     }
 
+    /// Whether etcd's authentication is enabled, as far as this replica has applied the log.
+    pub(crate) fn has_etcd_auth(&self) -> bool {
+        self.replica()
+            .is_some_and(|replica| replica.etcd().auth().is_enabled())
+    }
+
     pub(crate) fn data_dir(&self) -> &DataDir {
         &self.data_dir
     }
@@ -222,8 +229,7 @@ impl Host {
 
     /// Whether every enabled port accepts clients.
     pub(crate) fn are_ports_open(&self) -> bool {
-        self.config.listen_etcd.is_empty()
-            || self.readiness.is_etcd_port_open.load(Ordering::Relaxed)
+        !self.config.has_etcd_port() || self.readiness.is_etcd_port_open.load(Ordering::Relaxed)
     }
 
     /// The cluster ID and node ID stored in the data directory, if any.
@@ -237,7 +243,7 @@ impl Host {
             Some(replica) => Ok(replica),
             None => Err(status::not_applied(Status::unavailable(
                 "this replica is not in a cluster yet: create one with `quorate init`, or add the replica to one \
-                 with `quorate member add`",
+                 with `quorate member add` or `etcdctl member add`",
             ))),
         }
     }

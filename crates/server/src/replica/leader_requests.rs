@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use quorate_etcd::Candidate;
 use quorate_etcd::api::LeaseRevokeRequest;
+use quorate_etcd::log::{NoSpace, SetAlarm};
 use quorate_etcd_server::EtcdError;
 use quorate_leadership::Consistency::Linearizable;
 use quorate_raft_store::MemberId;
@@ -107,6 +108,35 @@ impl LeaderRequest for &WithdrawRequest {
 
     async fn send(self, leader: &PeerLink, timeout: Duration) -> Result<(), Status> {
         leader.withdraw(self.clone(), timeout).await
+    }
+}
+
+/// Raises etcd's alarm NOSPACE for a member, or clears it.
+#[derive(Clone, Copy)]
+pub(crate) struct SetNoSpace(pub(crate) NoSpace, pub(crate) u64);
+
+#[tonic::async_trait]
+impl LeaderRequest for SetNoSpace {
+    type Response = ();
+
+    async fn execute_locally(self, replica: &Replica) -> Result<(), Status> {
+        replica
+            .etcd()
+            .set_no_space(self.0, self.1)
+            .await
+            .map_err(|error| error.to_grpc())
+    }
+
+    async fn send(self, leader: &PeerLink, timeout: Duration) -> Result<(), Status> {
+        leader
+            .set_alarm(
+                SetAlarm {
+                    no_space: self.0.into(),
+                    member: self.1,
+                },
+                timeout,
+            )
+            .await
     }
 }
 

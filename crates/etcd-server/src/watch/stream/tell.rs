@@ -107,6 +107,7 @@ where
         who: WatcherGroup,
         upto: i64,
     ) -> Step<()> {
+        self.enforce_bounds().await?;
         let mut wanted = Vec::new();
         for change in changes {
             for event in &change.events {
@@ -164,10 +165,7 @@ where
     /// Ends the watches that want events which are forgotten.
     async fn end_before(&mut self, compacted: i64, who: WatcherGroup) -> Step<()> {
         for id in self.table.wanting_before(compacted, who) {
-            if let Some(keys) = self.table.end(id) {
-                self.follower.remove(id, &keys);
-                self.outgoing.status.remove(id);
-            }
+            self.end(id);
             let answer = WatchResponse {
                 canceled: true,
                 compact_revision: compacted,

@@ -8,6 +8,7 @@ fn publish(members: &[(u64, &str)]) -> Command {
         node_id: *node_id,
         name: (*name).to_owned(),
         etcd_url: format!("http://{name}:2379"),
+        ..Default::default()
     });
     let members = members.collect();
     Command::PublishMembers(pb::PublishMembers {

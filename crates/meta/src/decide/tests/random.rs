@@ -175,6 +175,7 @@ fn any_command() -> impl Strategy<Value = Command> {
                 node_id,
                 name: format!("m{name}"),
                 etcd_url: String::new(),
+                ..Default::default()
             }];
             Command::PublishMembers(pb::PublishMembers {
                 members: Some(pb::MembersRow { members }),

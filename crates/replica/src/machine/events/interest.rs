@@ -39,6 +39,14 @@ impl Edge {
 }
 
 impl WatchKeys {
+    /// The key and the range end, as in a request.
+    pub fn as_requested(&self) -> (&[u8], &[u8]) {
+        match self {
+            Self::One(key) => (key, &[]),
+            Self::Range(range) => (range.start.as_bytes(), range.end.as_bytes()),
+        }
+    }
+
     /// The keys that `key` and `range_end` of a request mean, copied out of it. `None`: the range is empty.
     pub fn new(key: &[u8], range_end: &[u8]) -> Option<Self> {
         // An empty key means the smallest one.

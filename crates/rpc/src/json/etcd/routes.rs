@@ -1,36 +1,16 @@
 //! Maps the paths of etcd's gRPC gateway to methods, using the method table.
 
-use crate::calls::{Call, MISSING_SERVICES};
+use crate::calls::Call;
 
 /// What all paths begin with. Older clients use the second.
 const PREFIXES: [&str; 2] = ["/v3/", "/v3beta/"];
 
-/// What a path leads to.
-pub(super) enum Found {
-    /// No path of the gateway.
-    Nothing,
-    /// Something that is not served; what to do instead.
-    Unserved(&'static str),
-    /// A method.
-    Call(&'static Call),
-}
-
-pub(super) fn find(path: &str) -> Found {
-    let mut rests = PREFIXES
+/// The method behind a path of the gateway.
+pub(in crate::json) fn method_behind(path: &str) -> Option<&'static Call> {
+    let rest = PREFIXES
         .iter()
-        .filter_map(|prefix| path.strip_prefix(prefix));
-    let Some(rest) = rests.next() else {
-        return Found::Nothing;
-    };
-    let mut calls = Call::all().iter();
-    if let Some(call) = calls.find(|call| call.gateway.contains(&rest)) {
-        return Found::Call(call);
-    }
-    let mut missing = MISSING_SERVICES.iter();
-    match missing.find(|service| rest.starts_with(service.gateway)) {
-        Some(service) => Found::Unserved(service.instead),
-        None => Found::Nothing,
-    }
+        .find_map(|prefix| path.strip_prefix(prefix))?;
+    Call::all().iter().find(|call| call.gateway.contains(&rest))
 }
 
 #[cfg(test)]
@@ -49,11 +29,8 @@ mod tests {
             ("election/observe", "/v3electionpb.Election/Observe"),
         ] {
             for prefix in PREFIXES {
-                let found = find(&format!("{prefix}{path}"));
-                assert!(
-                    matches!(found, Found::Call(call) if call.path == calls),
-                    "{path}"
-                );
+                let found = method_behind(&format!("{prefix}{path}"));
+                assert_eq!(found.map(|call| call.path), Some(calls), "{path}");
             }
         }
         // One path leads to one method.
@@ -70,7 +47,7 @@ mod tests {
             "/kv/range",
             "/health",
         ] {
-            assert!(matches!(find(path), Found::Nothing), "{path}");
+            assert!(method_behind(path).is_none(), "{path}");
         }
     }
 }

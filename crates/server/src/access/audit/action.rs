@@ -3,6 +3,7 @@
 use std::any::Any;
 
 use quorate_etcd::api;
+use quorate_meta::byte_text::escape;
 use quorate_rpc::proto::milvus::data::{
     FlushRequest, FlushResponse, GcControlRequest, MarkSegmentsDroppedRequest,
     SetSegmentStateRequest, SetSegmentStateResponse,
@@ -55,6 +56,14 @@ fn altered(request: &AlterCollectionRequest) -> String {
         .map(|key| format!("without {key}"));
     let changes: Vec<String> = set.chain(unset).collect();
     changes.join(", ")
+}
+
+/// A key, or a range of keys.
+fn keys(key: &[u8], range_end: &[u8]) -> String {
+    match range_end {
+        [] => escape(key),
+        end => format!("[{}, {})", escape(key), escape(end)),
+    }
 }
 
 fn addresses(members: &[admin::Replica]) -> String {
@@ -133,6 +142,22 @@ pub(super) fn about(request: &dyn Any, name_of: &dyn Fn(i64) -> Option<String>) 
             node => format!("to node {node}"),
         };
         api::MoveLeaderRequest, |it| format!("to node {}", it.target_id);
+        api::MemberAddRequest, |it| it.peer_ur_ls.join(", ");
+        api::MemberPromoteRequest, |it| format!("member {:x}", it.id);
+        api::MemberRemoveRequest, |it| format!("member {:x}", it.id);
+        api::MemberUpdateRequest, |it| format!("member {:x} at {}", it.id, it.peer_ur_ls.join(", "));
+        api::AuthUserAddRequest, |it| it.name;
+        api::AuthUserDeleteRequest, |it| it.name;
+        api::AuthUserChangePasswordRequest, |it| it.name;
+        api::AuthUserGrantRoleRequest, |it| format!("{} to {}", it.role, it.user);
+        api::AuthUserRevokeRoleRequest, |it| format!("{} from {}", it.role, it.name);
+        api::AuthRoleAddRequest, |it| it.name;
+        api::AuthRoleDeleteRequest, |it| it.role;
+        api::AuthRoleGrantPermissionRequest, |it| match &it.perm {
+            Some(to) => format!("{} of {} to {}", to.perm_type().as_str_name(), keys(&to.key, &to.range_end), it.name),
+            None => format!("to {}", it.name),
+        };
+        api::AuthRoleRevokePermissionRequest, |it| format!("{} from {}", keys(&it.key, &it.range_end), it.role);
         admin::BeginEtcdImportRequest, |it| match it.source.as_str() {
             "" => String::new(),
             source => format!("from {source}"),

@@ -13,8 +13,6 @@ pub enum Effect {
         instead: &'static str,
         /// Values that are accepted, because they match what Quorate does anyway.
         harmless: &'static [&'static str],
-        /// Whether the flag is rejected only if a port uses TLS. Without TLS, etcd ignores it too.
-        only_with_tls: bool,
     },
 }
 
@@ -50,21 +48,12 @@ impl Flag {
         match self.effect {
             Effect::Mapped(text) => ("mapped", text.to_owned()),
             Effect::Ignored(text) => ("ignored", text.to_owned()),
-            Effect::Rejected {
-                instead,
-                harmless,
-                only_with_tls,
-            } => {
+            Effect::Rejected { instead, harmless } => {
                 let accepted = harmless
                     .iter()
                     .map(|value| format!(" (`{value}` is accepted)"));
-                let effect = if only_with_tls {
-                    "rejected with TLS"
-                } else {
-                    "rejected"
-                };
                 (
-                    effect,
+                    "rejected",
                     accepted.fold(instead.to_owned(), |text, more| text + &more),
                 )
             }
@@ -85,108 +74,97 @@ const fn rejected(
     instead: &'static str,
     harmless: &'static [&'static str],
 ) -> Flag {
-    Flag::new(
-        name,
-        Effect::Rejected {
-            instead,
-            harmless,
-            only_with_tls: false,
-        },
-    )
-}
-
-const fn rejected_with_tls(
-    name: &'static str,
-    instead: &'static str,
-    harmless: &'static [&'static str],
-) -> Flag {
-    Flag::new(
-        name,
-        Effect::Rejected {
-            instead,
-            harmless,
-            only_with_tls: true,
-        },
-    )
+    Flag::new(name, Effect::Rejected { instead, harmless })
 }
 
 const ALWAYS: &str = "always enabled";
 const STORAGE: &str = "tunes etcd's storage engine";
-const WAL: &str = "the Raft log is in the data directory";
 const NETWORK: &str = "tunes etcd's connections and timers";
 const CHECKS: &str = "replicas always verify checksums and compare their state hashes";
 const LEASES: &str = "a new leader restarts every lease with its full TTL";
-const USERS: &str = "Quorate has tokens instead of etcd's users";
 const SAN: &str = "a peer's source address is not compared with its certificate";
 const CORS: &str = "cross-origin requests are always rejected";
-const LOG: &str = "the log is text on stderr";
-const MONITORING: &str = "Quorate has its own metrics, and no profiler or tracing";
+const LOG: &str = "the log goes to stderr";
+const MONITORING: &str = "all metrics are always exported, and there is no profiler or tracing";
 const UNUSED: &str = "belongs to a feature that Quorate does not have";
 const FSYNC: &str = "Quorate always syncs its log";
 
-/// Every flag of etcd 3.5, the 3.6 flags that kubeadm uses, and two of Quorate's own.
+/// Every flag of etcd 3.5 and 3.6, and two of Quorate's own. The prefix `experimental-` is optional.
 #[rustfmt::skip]
 pub static FLAGS: &[Flag] = &[
     mapped("--name", "`quorate.name`"),
-    mapped("--data-dir", "`quorate.dataDir`"),
+    mapped("--data-dir", "`quorate.dataDir`; etcd's data in it is taken over"),
+    mapped("--wal-dir", "read only for a takeover; Quorate's log is in the data directory"),
     mapped("--config-file", "read as in etcd: it replaces etcd's flags and variables"),
-    mapped("--listen-client-urls", "`quorate.listen.etcd`, with `quorate.etcd.clientApi`"),
-    mapped("--advertise-client-urls", "`quorate.advertise.client`: the first URL that is not on loopback"),
-    mapped("--listen-peer-urls", "`quorate.listen.peer`; one URL"),
+    mapped("--listen-client-urls", "`quorate.listen.etcd` or `etcdUrls`, with `quorate.etcd.clientApi`; each URL has its own scheme: http, https, unix or unixs"),
+    mapped("--listen-client-http-urls", "further client URLs; all client URLs serve both gRPC and HTTP"),
+    mapped("--advertise-client-urls", "`quorate.advertise.etcdUrls`, and `quorate.advertise.client`: the first URL that is not on loopback"),
+    mapped("--listen-peer-urls", "`quorate.listen.peer` or `peerUrls`; all peer URLs of a cluster use TLS, or none"),
     mapped("--initial-advertise-peer-urls", "`quorate.advertise.peer`"),
-    mapped("--listen-metrics-urls", "`quorate.listen.health`; one http URL"),
-    mapped("--initial-cluster", "`quorate.cluster.initial`"),
+    mapped("--listen-metrics-urls", "`quorate.listen.health` or `healthUrls`"),
+    mapped("--initial-cluster", "`quorate.cluster.initial`; ignored if it is outdated and the member has data"),
     mapped("--initial-cluster-token", "`quorate.cluster.token`"),
-    mapped("--initial-cluster-state", "with `existing`, an empty replica waits for `quorate member add`"),
+    mapped("--initial-cluster-state", "with `existing`, an empty replica waits for `etcdctl member add` or `quorate member add`"),
+    mapped("--experimental-max-learners", "`quorate.cluster.learnersMax`"),
     mapped("--force-new-cluster", "`quorate.cluster.forceNew`; it acts once, so the flag can stay").switch(),
     mapped("--cert-file", "`quorate.client.tls.cert`"),
     mapped("--key-file", "`quorate.client.tls.key`"),
     mapped("--trusted-ca-file", "`quorate.client.tls.ca`; as in etcd, clients then need a certificate"),
-    mapped("--client-cert-auth", "requires https and `--trusted-ca-file`").switch(),
+    mapped("--client-cert-auth", "`quorate.access.certificateUsers`; requires https and `--trusted-ca-file`").switch(),
+    mapped("--auto-tls", "`quorate.client.tls.selfSigned`, with the files in `fixtures/client` of the data directory").switch(),
+    mapped("--client-crl-file", "`quorate.client.tls.crl`"),
+    mapped("--client-cert-allowed-hostname", "`quorate.client.tls.allowedHosts`"),
+    mapped("--client-cert-allowed-cn", "`quorate.client.tls.commonNames`; etcd has it only in its configuration file"),
+    mapped("--client-cert-file", "`quorate.client.tls.outgoing.cert`"),
+    mapped("--client-key-file", "`quorate.client.tls.outgoing.key`"),
     mapped("--peer-cert-file", "`quorate.peer.tls.cert`"),
     mapped("--peer-key-file", "`quorate.peer.tls.key`"),
     mapped("--peer-trusted-ca-file", "`quorate.peer.tls.ca`"),
-    mapped("--peer-client-cert-auth", "always enabled with https").switch(),
+    mapped("--peer-client-cert-auth", "always enabled with https, except with `--peer-auto-tls`").switch(),
+    mapped("--peer-auto-tls", "`quorate.peer.tls.selfSigned`, with the files in `fixtures/peer` of the data directory").switch(),
+    mapped("--peer-crl-file", "`quorate.peer.tls.crl`"),
+    mapped("--peer-cert-allowed-hostname", "`quorate.peer.tls.allowedHosts`"),
+    mapped("--peer-client-cert-file", "`quorate.peer.tls.outgoing.cert`"),
+    mapped("--peer-client-key-file", "`quorate.peer.tls.outgoing.key`"),
     mapped("--peer-cert-allowed-cn", "`quorate.peer.tls.commonNames`"),
+    mapped("--cipher-suites", "`quorate.tls.cipherSuites`; one must be ECDHE with AES-GCM or ChaCha20-Poly1305"),
+    mapped("--tls-min-version", "`quorate.tls.minVersion`"),
+    mapped("--tls-max-version", "`quorate.tls.maxVersion`"),
+    mapped("--self-signed-cert-validity", "`quorate.tls.selfSignedYears`"),
+    mapped("--auth-token", "with `jwt`, its `ttl` is `quorate.etcd.tokenLifetime`; Quorate signs tokens with its own key, and they are not JWTs"),
+    mapped("--auth-token-ttl", "`quorate.etcd.tokenTtl`"),
+    mapped("--bcrypt-cost", "`quorate.etcd.bcryptCost`"),
     mapped("--auto-compaction-mode", "`periodic` or `revision`"),
     mapped("--auto-compaction-retention", "`quorate.etcd.historyAge`, or `historyRevisions` in revision mode; with 0, only size limits history"),
-    mapped("--quota-backend-bytes", "`quorate.etcd.quotas` for all keys; it counts keys and values, but not history"),
+    mapped("--quota-backend-bytes", "`quorate.etcd.quotas` for all keys, with `quorate.etcd.quotaCountsHistory`"),
+    mapped("--max-concurrent-streams", "`quorate.etcd.streamsMax`"),
+    mapped("--experimental-bootstrap-defrag-threshold-megabytes", "`quorate.etcd.defragmentAtStart`"),
     mapped("--max-request-bytes", "`quorate.etcd.requestBytesMax`; at most 8 MB"),
     mapped("--max-txn-ops", "`quorate.etcd.transactionOperationsMax`"),
     mapped("--experimental-watch-progress-notify-interval", "`quorate.etcd.watchProgressInterval`"),
-    mapped("--watch-progress-notify-interval", "the same, under etcd 3.6's name"),
     mapped("--heartbeat-interval", "`quorate.raft.heartbeat`"),
     mapped("--election-timeout", "`quorate.raft.electionMin`, twice that for `electionMax`, and 1ms for `slowPeerTimeout`"),
     mapped("--log-level", "the log level, unless `QUORATE_LOG` is set"),
+    mapped("--log-format", "`json` or `console`; the default is `json` under the name `etcd`, and `console` for `quorate etcd`"),
     mapped("--help", "prints this table").switch(),
     mapped("--version", "prints the versions").switch(),
     mapped("--set", "not in etcd: sets any Quorate setting as KEY=VALUE; can be repeated"),
     mapped("--print-settings", "not in etcd: prints the settings as a file for `quorate server --config`, and exits").switch(),
     rejected("--discovery", "list the members in --initial-cluster", &[]),
     rejected("--discovery-srv", "list the members in --initial-cluster", &[]),
-    rejected("--enable-v2", "only the v3 API is served", &[]).switch(),
+    rejected("--discovery-token", "list the members in --initial-cluster", &[]),
+    rejected("--discovery-endpoints", "list the members in --initial-cluster", &[]),
     rejected("--experimental-enable-v2v3", "only the v3 API is served", &[]),
     rejected("--proxy", "only the v3 API is served", &["off"]),
-    rejected("--listen-client-http-urls", "HTTP is served at --listen-client-urls", &[]),
     rejected("--host-whitelist", "restrict access with TLS or a firewall", &["*"]),
-    rejected_with_tls("--auto-tls", "create certificates, for example with `quorate certs`", &[]).switch(),
-    rejected_with_tls("--peer-auto-tls", "create certificates, for example with `quorate certs`", &[]).switch(),
-    rejected_with_tls("--client-crl-file", "revocation lists are not checked; replace the CA, or use roles", &[]),
-    rejected_with_tls("--peer-crl-file", "revocation lists are not checked; use --peer-cert-allowed-cn", &[]),
-    rejected_with_tls("--client-cert-allowed-hostname", "restrict clients with quorate.access.certificates", &[]),
-    rejected_with_tls("--peer-cert-allowed-hostname", "use --peer-cert-allowed-cn", &[]),
-    rejected_with_tls("--client-cert-file", "members present --cert-file to each other", &[]),
-    rejected_with_tls("--client-key-file", "members present --cert-file to each other", &[]),
-    rejected_with_tls("--peer-client-cert-file", "members present --peer-cert-file to each other", &[]),
-    rejected_with_tls("--peer-client-key-file", "members present --peer-cert-file to each other", &[]),
-    rejected_with_tls("--cipher-suites", "the cipher suites are fixed: ECDHE with AES-GCM or ChaCha20-Poly1305", &[]),
-    rejected_with_tls("--tls-min-version", "TLS 1.2 and 1.3 are always enabled", &["TLS1.2"]),
-    rejected_with_tls("--tls-max-version", "TLS 1.2 and 1.3 are always enabled", &["TLS1.3"]),
+    ignored("--enable-v2", "only the v3 API is served").switch(),
     ignored("--strict-reconfig-check", ALWAYS).switch(),
     ignored("--pre-vote", ALWAYS).switch(),
     ignored("--enable-grpc-gateway", ALWAYS).switch(),
     ignored("--socket-reuse-address", ALWAYS).switch(),
     ignored("--snapshot-count", STORAGE),
+    ignored("--experimental-snapshot-catchup-entries", STORAGE),
+    ignored("--experimental-snapshot-catch-up-entries", STORAGE),
     ignored("--max-snapshots", STORAGE),
     ignored("--max-wals", STORAGE),
     ignored("--backend-bbolt-freelist-type", STORAGE),
@@ -196,17 +174,16 @@ pub static FLAGS: &[Flag] = &[
     ignored("--experimental-compaction-sleep-interval", STORAGE),
     ignored("--experimental-memory-mlock", STORAGE).switch(),
     ignored("--experimental-txn-mode-write-with-shared-buffer", STORAGE).switch(),
-    ignored("--experimental-bootstrap-defrag-threshold-megabytes", STORAGE),
     ignored("--experimental-stop-grpc-service-on-defrag", STORAGE).switch(),
-    ignored("--wal-dir", WAL),
     ignored("--initial-election-tick-advance", NETWORK).switch(),
-    ignored("--max-concurrent-streams", NETWORK),
     ignored("--grpc-keepalive-min-time", NETWORK),
     ignored("--grpc-keepalive-interval", NETWORK),
     ignored("--grpc-keepalive-timeout", NETWORK),
     ignored("--socket-reuse-port", NETWORK).switch(),
     ignored("--raft-read-timeout", NETWORK),
     ignored("--raft-write-timeout", NETWORK),
+    ignored("--experimental-wait-cluster-ready-timeout", NETWORK),
+    ignored("--experimental-set-member-localaddr", NETWORK).switch(),
     ignored("--experimental-downgrade-check-time", NETWORK),
     ignored("--experimental-initial-corrupt-check", CHECKS).switch(),
     ignored("--experimental-corrupt-check-time", CHECKS),
@@ -214,13 +191,9 @@ pub static FLAGS: &[Flag] = &[
     ignored("--experimental-compact-hash-check-time", CHECKS),
     ignored("--experimental-enable-lease-checkpoint", LEASES).switch(),
     ignored("--experimental-enable-lease-checkpoint-persist", LEASES).switch(),
-    ignored("--auth-token", USERS),
-    ignored("--bcrypt-cost", USERS),
-    ignored("--auth-token-ttl", USERS),
     ignored("--experimental-peer-skip-client-san-verification", SAN).switch(),
     ignored("--cors", CORS),
     ignored("--logger", LOG),
-    ignored("--log-format", LOG),
     ignored("--log-outputs", LOG),
     ignored("--enable-log-rotation", LOG).switch(),
     ignored("--log-rotation-config-json", LOG),
@@ -236,8 +209,18 @@ pub static FLAGS: &[Flag] = &[
     ignored("--discovery-fallback", UNUSED),
     ignored("--discovery-proxy", UNUSED),
     ignored("--discovery-srv-name", UNUSED),
+    ignored("--discovery-dial-timeout", UNUSED),
+    ignored("--discovery-request-timeout", UNUSED),
+    ignored("--discovery-keepalive-time", UNUSED),
+    ignored("--discovery-keepalive-timeout", UNUSED),
+    ignored("--discovery-insecure-transport", UNUSED).switch(),
+    ignored("--discovery-insecure-skip-tls-verify", UNUSED).switch(),
+    ignored("--discovery-cert", UNUSED),
+    ignored("--discovery-key", UNUSED),
+    ignored("--discovery-cacert", UNUSED),
+    ignored("--discovery-user", UNUSED),
+    ignored("--discovery-password", UNUSED),
     ignored("--v2-deprecation", UNUSED),
-    ignored("--self-signed-cert-validity", UNUSED),
     ignored("--proxy-failure-wait", UNUSED),
     ignored("--proxy-refresh-interval", UNUSED),
     ignored("--proxy-dial-timeout", UNUSED),

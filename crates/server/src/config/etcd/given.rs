@@ -29,9 +29,15 @@ fn find(name: &str) -> Option<&'static Flag> {
         "V" => "version",
         name => name,
     };
+    // etcd 3.6 has dropped this prefix from most flags.
+    let stable = |name: &'_ str| {
+        name.strip_prefix("experimental-")
+            .unwrap_or(name)
+            .to_owned()
+    };
     FLAGS
         .iter()
-        .find(|flag| flag.name.strip_prefix("--") == Some(name))
+        .find(|flag| stable(&flag.name[2..]) == stable(name))
 }
 
 fn unknown_flag<T>(name: &str) -> Result<T> {
@@ -50,10 +56,10 @@ fn utf8(word: &OsString) -> Result<&str> {
 /// Maps a key of etcd's configuration file to a flag name. The file nests its TLS settings in two sections.
 fn flag_of_key(key: &str) -> String {
     match key.split_once('.') {
-        // `allowed-cn` has no flag of its own, and is rejected for the same reason as `allowed-hostname`.
-        Some(("client-transport-security", "allowed-hostname" | "allowed-cn")) => {
-            "client-cert-allowed-hostname".to_owned()
+        Some(("client-transport-security", name)) if name.starts_with("allowed-") => {
+            format!("client-cert-{name}")
         }
+        Some(("client-transport-security", "crl-file")) => "client-crl-file".to_owned(),
         Some(("client-transport-security", name)) => name.to_owned(),
         Some(("peer-transport-security", name)) if name.starts_with("allowed-") => {
             format!("peer-cert-{name}")
@@ -134,7 +140,7 @@ impl Given {
                 // Bitnami's image uses this variable to enable authentication.
                 None if suffix.starts_with("ROOT_PASSWORD") && !value.is_empty() => {
                     return fail(format!(
-                        "{name} is not supported: Quorate has tokens instead of etcd's users; see docs/security.md"
+                        "{name} is not supported: run `etcdctl user add root` and `etcdctl auth enable` once instead"
                     ));
                 }
                 None if variables::is_service_link(name, &value.to_string_lossy()) => {}

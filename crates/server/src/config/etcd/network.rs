@@ -1,221 +1,232 @@
-//! Translates etcd's URLs, TLS flags and static bootstrap.
+//! Translates etcd's URLs and static bootstrap.
 //!
 //! etcd has no equivalent of Quorate's client port, so that port's API is also served on the etcd port. The client port
 //! listens on loopback, as does the health port unless `--listen-metrics-urls` is set.
 
-use std::collections::BTreeMap;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{SocketAddr, ToSocketAddrs};
+use std::path::Path;
 
-use quorate_rpc::channel::{check_address, is_wildcard};
+use quorate_etcd_server::files::MEMBER;
 
 use super::given::Given;
-use super::{EtcdFlagError, Result, Translation, fail};
+use super::{EtcdFlagError, Result, Translation, fail, tls};
+use crate::config::{ListenUrl, Url};
 
 /// Any free port on loopback.
 const LOOPBACK: &str = "127.0.0.1:0";
 
-const LISTEN_CLIENT: &str = "--listen-client-urls";
+pub(super) const LISTEN_CLIENT: &str = "--listen-client-urls";
+const LISTEN_HTTP: &str = "--listen-client-http-urls";
 const ADVERTISE_CLIENT: &str = "--advertise-client-urls";
-const LISTEN_PEER: &str = "--listen-peer-urls";
+pub(super) const LISTEN_PEER: &str = "--listen-peer-urls";
 const ADVERTISE_PEER: &str = "--initial-advertise-peer-urls";
 const LISTEN_METRICS: &str = "--listen-metrics-urls";
 const INITIAL_CLUSTER: &str = "--initial-cluster";
 
-#[derive(Clone, Debug, PartialEq, Eq)]
-struct Url {
-    has_tls: bool,
-    /// `host:port`.
-    address: String,
+fn in_flag(flag: &str) -> impl Fn(String) -> EtcdFlagError {
+    move |problem| EtcdFlagError(format!("{flag}: {problem}"))
 }
 
-impl Url {
-    fn parse(flag: &str, text: &str) -> Result<Self> {
-        let invalid = || {
-            EtcdFlagError(format!(
-                "{flag}: `{text}` is not a URL such as http://10.0.0.1:2379"
-            ))
-        };
-        let (scheme, address) = text.trim().split_once("://").ok_or_else(invalid)?;
-        let has_tls = match scheme {
-            "http" => false,
-            "https" => true,
-            "unix" | "unixs" => {
-                return fail(format!(
-                    "{flag}: Unix sockets are not supported; use http or https"
-                ));
-            }
-            _ => return Err(invalid()),
-        };
-        check_address(address).map_err(|_| invalid())?;
-        let address = address.to_owned();
-        Ok(Self { has_tls, address })
-    }
-
-    /// The address to bind. As in etcd, the host must be an IP address or `localhost`.
-    fn socket(&self, flag: &str) -> Result<SocketAddr> {
-        let port = self
-            .address
-            .strip_prefix("localhost:")
-            .and_then(|port| port.parse::<u16>().ok());
-        let socket = port.map(|port| SocketAddr::from((Ipv4Addr::LOCALHOST, port)));
-        socket.or_else(|| self.address.parse().ok()).ok_or_else(|| {
-            EtcdFlagError(format!(
-                "{flag}: cannot listen on {}; use an IP address, such as 0.0.0.0",
-                self.address
-            ))
-        })
-    }
-
-    /// Whether the address is loopback or a wildcard, so that other machines cannot connect to it.
-    fn is_local(&self) -> bool {
-        is_wildcard(&self.address)
-            || self
-                .socket("")
-                .is_ok_and(|socket| socket.ip().is_loopback())
-    }
+/// The URLs of a flag, or of its default, which may be empty.
+fn urls(given: &Given, flag: &str, default: &str) -> Result<Vec<Url>> {
+    let text = given.get(flag).unwrap_or(default);
+    text.split_terminator(',')
+        .map(|url| url.parse().map_err(in_flag(flag)))
+        .collect()
 }
 
-/// At least one URL; all have the same scheme.
-struct Urls {
-    first: Url,
-    all: Vec<Url>,
+/// The distinct sockets of these URLs: `localhost` and 127.0.0.1 are often both listed.
+fn sockets(flag: &str, urls: &[Url]) -> Result<BTreeSet<ListenUrl>> {
+    urls.iter()
+        .map(|url| url.listen().map_err(in_flag(flag)))
+        .collect()
 }
 
-impl Urls {
-    fn parse(flag: &str, text: &str) -> Result<Self> {
-        let all: Vec<Url> = text
-            .split(',')
-            .map(|url| Url::parse(flag, url))
-            .collect::<Result<_>>()?;
-        match all.first().cloned() {
-            Some(first) if all.iter().all(|url| url.has_tls == first.has_tls) => {
-                Ok(Self { first, all })
-            }
-            _ => fail(format!(
-                "{flag}: http and https cannot be mixed; use one of them for all URLs"
-            )),
-        }
-    }
-
-    /// The first URL that other machines can reach, or the first URL if there is none.
-    fn reachable(&self) -> &Url {
-        self.all
-            .iter()
-            .find(|url| !url.is_local())
-            .unwrap_or(&self.first)
-    }
-
-    fn only(&self, flag: &str) -> Result<&Url> {
-        match self.all.len() {
-            1 => Ok(&self.first),
-            _ => fail(format!(
-                "{flag}: only one URL is supported; use 0.0.0.0 to listen on all addresses"
-            )),
-        }
-    }
-}
-
-/// Whether the client or peer listen URLs use TLS.
-pub(super) fn has_tls(given: &Given) -> bool {
-    let mut urls = [LISTEN_CLIENT, LISTEN_PEER]
+fn joined(items: impl IntoIterator<Item = impl ToString>) -> String {
+    items
         .into_iter()
-        .filter_map(|flag| given.get(flag));
-    urls.any(|urls| urls.contains("https://"))
+        .map(|item| item.to_string())
+        .collect::<Vec<_>>()
+        .join(",")
+}
+
+/// The TCP addresses of these sockets, if they are all TCP ports with or without TLS as given.
+fn plain_addresses(sockets: &BTreeSet<ListenUrl>, has_tls: bool) -> Option<Vec<SocketAddr>> {
+    sockets
+        .iter()
+        .map(|url| url.tcp_address().filter(|_| url.has_tls == has_tls))
+        .collect()
 }
 
 /// Adds the settings for ports, TLS and bootstrap.
-pub(super) fn translate(given: &Given, name: &str, out: &mut Translation) -> Result<()> {
-    let urls = |flag, default| Urls::parse(flag, given.get(flag).unwrap_or(default));
-    let listen_client = urls(LISTEN_CLIENT, "http://localhost:2379")?;
-    let sockets = listen_client
-        .all
-        .iter()
-        .map(|url| Ok(url.socket(LISTEN_CLIENT)?.to_string()));
-    let mut sockets: Vec<String> = sockets.collect::<Result<_>>()?;
-    sockets.sort();
-    // `localhost` and 127.0.0.1 are often both listed.
-    sockets.dedup();
-    out.set(LISTEN_CLIENT, "quorate.listen.etcd", sockets.join(","));
+pub(super) fn translate(
+    given: &Given,
+    name: &str,
+    data_dir: &Path,
+    out: &mut Translation,
+) -> Result<()> {
+    let listen_client = urls(given, LISTEN_CLIENT, "http://localhost:2379")?;
+    let mut clients = sockets(LISTEN_CLIENT, &listen_client)?;
+    clients.extend(sockets(LISTEN_HTTP, &urls(given, LISTEN_HTTP, "")?)?);
+    let metrics = sockets(LISTEN_METRICS, &urls(given, LISTEN_METRICS, "")?)?;
+    let [clients_have_tls, metrics_have_tls] =
+        [&clients, &metrics].map(|all| all.iter().any(|url| url.has_tls));
+    tls::clients(given, clients_have_tls, metrics_have_tls, data_dir, out)?;
+    match plain_addresses(&clients, clients_have_tls || metrics_have_tls) {
+        Some(addresses) => out.set(LISTEN_CLIENT, "quorate.listen.etcd", joined(addresses)),
+        None => out.set(LISTEN_CLIENT, "quorate.listen.etcdUrls", joined(&clients)),
+    }
     out.set(LISTEN_CLIENT, "quorate.etcd.clientApi", true);
     out.set(LISTEN_CLIENT, "quorate.listen.client", LOOPBACK);
-    let advertised = given
-        .get(ADVERTISE_CLIENT)
-        .map(|text| Urls::parse(ADVERTISE_CLIENT, text))
-        .transpose()?;
-    let client = advertised.as_ref().unwrap_or(&listen_client).reachable();
-    out.set(
-        ADVERTISE_CLIENT,
-        "quorate.advertise.client",
-        &client.address,
-    );
+    advertise_clients(given, listen_client, clients.len(), out)?;
 
-    let listen_peer = urls(LISTEN_PEER, "http://localhost:2380")?;
-    let listen_peer = listen_peer.only(LISTEN_PEER)?;
-    out.set(
-        LISTEN_PEER,
-        "quorate.listen.peer",
-        listen_peer.socket(LISTEN_PEER)?,
-    );
-    let (peer, members) = members(given, name, listen_peer)?;
-    out.set(ADVERTISE_PEER, "quorate.advertise.peer", &peer.address);
-    if members
+    match plain_addresses(&metrics, false).as_deref() {
+        Some([]) => out.set(LISTEN_METRICS, "quorate.listen.health", LOOPBACK),
+        Some([address]) => out.set(LISTEN_METRICS, "quorate.listen.health", address),
+        _ => out.set(
+            LISTEN_METRICS,
+            "quorate.listen.healthUrls",
+            joined(&metrics),
+        ),
+    }
+
+    let listen_peer = urls(given, LISTEN_PEER, "http://localhost:2380")?;
+    let peers = sockets(LISTEN_PEER, &listen_peer)?;
+    let has_tls = peers.iter().any(|url| url.has_tls);
+    match plain_addresses(&peers, has_tls).as_deref() {
+        Some([address]) => out.set(LISTEN_PEER, "quorate.listen.peer", address),
+        _ => out.set(LISTEN_PEER, "quorate.listen.peerUrls", joined(&peers)),
+    }
+    let advertised = urls(given, ADVERTISE_PEER, "")?;
+    let alone = Url::reachable(&advertised)
+        .or(Url::reachable(&listen_peer))
+        .cloned();
+    let alone = alone.ok_or_else(|| EtcdFlagError(format!("{LISTEN_PEER} has no URL")))?;
+    // As in etcd, the initial cluster matters only at the first start.
+    let has_data = ["identity.json", MEMBER]
         .iter()
-        .any(|member| member.has_tls != listen_peer.has_tls)
+        .any(|name| data_dir.join(name).exists());
+    let (own, members) = match given
+        .get(INITIAL_CLUSTER)
+        .map(|text| members(text, name, &advertised))
+    {
+        None => (alone.clone(), vec![alone]),
+        Some(Err(error)) if has_data => {
+            out.warnings
+                .push(format!("ignored, because this member has data: {error}"));
+            (alone, Vec::new())
+        }
+        Some(members) => members?,
+    };
+    if let Some(url) = members
+        .iter()
+        .chain([&own])
+        .find(|url| !url.is_connectable())
+    {
+        return fail(format!(
+            "other members cannot connect to {url}; give the peer URL a port other than 0"
+        ));
+    }
+    if listen_peer
+        .iter()
+        .chain(&members)
+        .any(|url| url.has_tls != has_tls)
     {
         return fail(format!(
             "{LISTEN_PEER} and the URLs of all members must have the same scheme, http or https"
         ));
     }
+    out.set(ADVERTISE_PEER, "quorate.advertise.peer", &own.address);
     bootstrap(given, &members, out)?;
-
-    metrics(given, out)?;
-    client_tls(given, listen_client.first.has_tls, out)?;
-    peer_tls(given, listen_peer.has_tls, out)
+    tls::peers(given, has_tls, data_dir, out)
 }
 
-/// Returns this member's peer URL, and the peer URLs of all members.
-fn members(given: &Given, name: &str, listen: &Url) -> Result<(Url, Vec<Url>)> {
-    let advertised = given
-        .get(ADVERTISE_PEER)
-        .map(|text| Urls::parse(ADVERTISE_PEER, text))
-        .transpose()?;
-    let Some(cluster) = given.get(INITIAL_CLUSTER) else {
-        let own = advertised.as_ref().map_or(listen, Urls::reachable);
-        return Ok((own.clone(), vec![own.clone()]));
+fn advertise_clients(
+    given: &Given,
+    listen: Vec<Url>,
+    sockets: usize,
+    out: &mut Translation,
+) -> Result<()> {
+    let mut advertised = urls(given, ADVERTISE_CLIENT, "")?;
+    let is_given = !advertised.is_empty();
+    if !is_given {
+        advertised = listen;
+    }
+    // With port 0, the replica advertises the port that it gets.
+    advertised.retain(Url::is_connectable);
+    let Some(client) = Url::reachable(&advertised) else {
+        return Ok(());
     };
-    let mut members = BTreeMap::new();
+    out.set(
+        ADVERTISE_CLIENT,
+        "quorate.advertise.client",
+        &client.address,
+    );
+    let listed: BTreeSet<&Url> = if is_given {
+        advertised.iter().collect()
+    } else {
+        [client].into()
+    };
+    if listed.len() > 1 || sockets > 1 {
+        out.set(
+            ADVERTISE_CLIENT,
+            "quorate.advertise.etcdUrls",
+            joined(listed),
+        );
+    }
+    Ok(())
+}
+
+/// Whether two URLs name the same socket. As in etcd, host names are resolved.
+fn is_same(one: &Url, other: &Url) -> bool {
+    let resolve = |url: &Url| {
+        url.address
+            .to_socket_addrs()
+            .into_iter()
+            .flatten()
+            .collect::<BTreeSet<_>>()
+    };
+    one.has_tls == other.has_tls
+        && (one.address == other.address || !resolve(one).is_disjoint(&resolve(other)))
+}
+
+/// Parses the initial cluster. Returns this member's peer URL, and one peer URL of each member.
+fn members(cluster: &str, name: &str, advertised: &[Url]) -> Result<(Url, Vec<Url>)> {
+    let mut members: BTreeMap<&str, Vec<Url>> = BTreeMap::new();
     for item in cluster.split(',').filter(|item| !item.trim().is_empty()) {
         let Some((member, url)) = item.split_once('=') else {
             return fail(format!("{INITIAL_CLUSTER}: `{item}` is not NAME=URL"));
         };
-        if members
-            .insert(member.trim(), Url::parse(INITIAL_CLUSTER, url)?)
-            .is_some()
-        {
-            return fail(format!(
-                "{INITIAL_CLUSTER}: {member} is listed twice; each member can have only one peer URL"
-            ));
-        }
+        members
+            .entry(member.trim())
+            .or_default()
+            .push(url.parse().map_err(in_flag(INITIAL_CLUSTER))?);
     }
-    let Some(own) = members.get(name).cloned() else {
+    // All members must choose the same URL, in whatever order they list them.
+    members.values_mut().for_each(|urls| urls.sort());
+    let Some(own) = members.get(name).and_then(|urls| Url::reachable(urls)) else {
         return fail(format!(
             "{INITIAL_CLUSTER} has no member named {name}; add it, or correct --name"
         ));
     };
-    // etcd compares the URLs after resolving their host names.
-    let is_own = |url: &Url| {
-        *url == own
-            || url
-                .socket("")
-                .is_ok_and(|socket| own.socket("") == Ok(socket))
-    };
-    if advertised.is_some_and(|advertised| !advertised.all.iter().any(is_own)) {
+    if !advertised.is_empty()
+        && !advertised.contains(own)
+        && !advertised.iter().any(|url| is_same(url, own))
+    {
         return fail(format!(
             "{INITIAL_CLUSTER} has {} for {name}, but {ADVERTISE_PEER} has another URL; use the same in both",
             own.address
         ));
     }
-    Ok((own, members.into_values().collect()))
+    Ok((
+        own.clone(),
+        members
+            .values()
+            .filter_map(|urls| Url::reachable(urls))
+            .cloned()
+            .collect(),
+    ))
 }
 
 fn bootstrap(given: &Given, members: &[Url], out: &mut Translation) -> Result<()> {
@@ -228,100 +239,15 @@ fn bootstrap(given: &Given, members: &[Url], out: &mut Translation) -> Result<()
             ));
         }
     }
-    let addresses: Vec<&str> = members
-        .iter()
-        .map(|member| member.address.as_str())
-        .collect();
     out.set(
         INITIAL_CLUSTER,
         "quorate.cluster.initial",
-        addresses.join(","),
+        joined(members.iter().map(|member| &member.address)),
     );
+    out.set(INITIAL_CLUSTER, "quorate.cluster.etcdIds", true);
     let token = given
         .get("--initial-cluster-token")
         .unwrap_or("etcd-cluster");
     out.set("--initial-cluster-token", "quorate.cluster.token", token);
-    Ok(())
-}
-
-fn metrics(given: &Given, out: &mut Translation) -> Result<()> {
-    let Some(text) = given.get(LISTEN_METRICS) else {
-        out.set(LISTEN_METRICS, "quorate.listen.health", LOOPBACK);
-        return Ok(());
-    };
-    let urls = Urls::parse(LISTEN_METRICS, text)?;
-    if urls.first.has_tls {
-        return fail(format!(
-            "{LISTEN_METRICS}: https is not supported; use http, or scrape /metrics at a client URL"
-        ));
-    }
-    let socket = urls.only(LISTEN_METRICS)?.socket(LISTEN_METRICS)?;
-    out.set(LISTEN_METRICS, "quorate.listen.health", socket);
-    Ok(())
-}
-
-/// Maps the flags for a certificate, its key and a CA to a section of settings. Without TLS, etcd ignores them.
-fn tls_files(
-    given: &Given,
-    has_tls: bool,
-    flags: [&'static str; 3],
-    section: &str,
-    out: &mut Translation,
-) {
-    for (flag, key) in flags.into_iter().zip(["cert", "key", "ca"]) {
-        match given.get(flag) {
-            Some(file) if has_tls => out.set(flag, &format!("{section}.{key}"), file),
-            Some(_) => out.ignored.push(flag),
-            None => {}
-        }
-    }
-}
-
-fn require(given: &Given, flags: &[&str], by: &str) -> Result<()> {
-    match flags.iter().find(|flag| given.get(flag).is_none()) {
-        Some(missing) => fail(format!("{by} requires {missing}")),
-        None => Ok(()),
-    }
-}
-
-fn client_tls(given: &Given, has_tls: bool, out: &mut Translation) -> Result<()> {
-    let flags = ["--cert-file", "--key-file", "--trusted-ca-file"];
-    if has_tls {
-        require(given, &flags[..2], "an https client URL")?;
-    }
-    if given.is_set("--client-cert-auth")? {
-        if !has_tls {
-            return fail(format!(
-                "--client-cert-auth has no effect without TLS; use https in {LISTEN_CLIENT}"
-            ));
-        }
-        require(given, &flags[2..], "--client-cert-auth")?;
-    }
-    tls_files(given, has_tls, flags, "quorate.client.tls", out);
-    Ok(())
-}
-
-fn peer_tls(given: &Given, has_tls: bool, out: &mut Translation) -> Result<()> {
-    const NAMES: &str = "--peer-cert-allowed-cn";
-    let flags = [
-        "--peer-cert-file",
-        "--peer-key-file",
-        "--peer-trusted-ca-file",
-    ];
-    tls_files(given, has_tls, flags, "quorate.peer.tls", out);
-    if has_tls {
-        require(given, &flags, "an https peer URL")?;
-        out.set(
-            NAMES,
-            "quorate.peer.tls.commonNames",
-            given.get(NAMES).unwrap_or("*"),
-        );
-    } else if given.is_set("--peer-client-cert-auth")? || given.get(NAMES).is_some() {
-        return fail(format!(
-            "peer certificates cannot be checked without TLS; use https in {LISTEN_PEER}"
-        ));
-    } else {
-        out.set(LISTEN_PEER, "quorate.peer.insecure", true);
-    }
     Ok(())
 }

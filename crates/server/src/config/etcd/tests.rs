@@ -149,30 +149,22 @@ fn mistakes_and_unsupported_safety_flags_are_errors() {
         ("--listen-client-urls 0.0.0.0:2379", "is not a URL"),
         ("--listen-client-urls http://etcd:2379", "use an IP address"),
         (
-            "--listen-client-urls http://127.0.0.1:2379,https://10.0.0.1:2379",
-            "cannot be mixed",
+            "--listen-peer-urls http://127.0.0.1:2380,https://10.0.0.1:2380",
+            "the same scheme",
         ),
         (
             "--listen-client-urls https://0.0.0.0:2379",
             "requires --cert-file",
         ),
         (
-            "--listen-client-urls https://0.0.0.0:2379 --auto-tls",
-            "--auto-tls is not supported",
+            "--listen-peer-urls https://127.0.0.1:2380 --peer-auto-tls --peer-client-cert-auth",
+            "cannot be checked",
         ),
         ("--client-cert-auth", "without TLS"),
         ("--peer-client-cert-auth", "without TLS"),
         (
             &format!("{TLS} --client-cert-auth"),
             "requires --trusted-ca-file",
-        ),
-        (
-            &format!("{TLS} --client-crl-file crl.pem"),
-            "revocation lists",
-        ),
-        (
-            &format!("{TLS} --tls-min-version TLS1.3"),
-            "--tls-min-version is not supported",
         ),
         (&format!("--name d {THREE}"), "no member named d"),
         (
@@ -185,6 +177,70 @@ fn mistakes_and_unsupported_safety_flags_are_errors() {
         let error = try_translate(line, &[]).unwrap_err().to_string();
         assert!(error.contains(problem), "{line}: {error}");
     }
+}
+
+#[test]
+fn tls_options_that_would_have_no_effect_are_errors() {
+    for (flags, problem) in [
+        ("--client-crl-file crl.pem", "require a CA"),
+        ("--client-cert-allowed-hostname app", "require a CA"),
+        (
+            "--cipher-suites TLS_RSA_WITH_RC4_128_SHA",
+            "TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256",
+        ),
+        (
+            "--tls-min-version TLS1.3 --tls-max-version TLS1.2",
+            "above the maximum",
+        ),
+    ] {
+        let translation = try_translate(&format!("{TLS} {flags}"), &[]).unwrap();
+        let error = load::<String>(None, Vec::new(), &translation.settings)
+            .err()
+            .unwrap()
+            .to_string();
+        assert!(error.contains(problem), "{flags}: {error}");
+    }
+}
+
+#[test]
+fn each_url_keeps_its_scheme() {
+    let (config, _) = started(
+        "--listen-client-urls https://10.0.0.1:2379,http://localhost:2379,unix:///run/etcd.sock --auto-tls --listen-client-http-urls http://127.0.0.1:2382 --listen-metrics-urls http://127.0.0.1:2381,https://10.0.0.1:2381",
+        &[],
+    );
+    let texts = |urls: Vec<crate::config::ListenUrl>| {
+        urls.iter().map(ToString::to_string).collect::<Vec<_>>()
+    };
+    assert_eq!(
+        texts(config.etcd_urls()),
+        [
+            "http://127.0.0.1:2379",
+            "http://127.0.0.1:2382",
+            "https://10.0.0.1:2379",
+            "unix:///run/etcd.sock"
+        ]
+    );
+    assert_eq!(
+        texts(config.health_urls()),
+        ["http://127.0.0.1:2381", "https://10.0.0.1:2381"]
+    );
+    assert_eq!(config.attributes().etcd_url, "https://10.0.0.1:2379");
+}
+
+#[test]
+fn a_member_with_data_ignores_an_outdated_initial_cluster() {
+    let directory = tempfile::tempdir().unwrap();
+    let line = format!(
+        "--name d {THREE} --initial-advertise-peer-urls http://10.0.0.4:2380 --data-dir {}",
+        directory.path().display()
+    );
+    assert!(try_translate(&line, &[]).is_err());
+    std::fs::write(directory.path().join("identity.json"), "").unwrap();
+    let (config, _) = started(&line, &[]);
+    assert_eq!(
+        (config.peer_addr(), config.initial_cluster.members),
+        ("10.0.0.4:2380".to_owned(), Vec::new())
+    );
 }
 
 #[test]

@@ -4,7 +4,8 @@ use super::Key;
 use crate::config::ETCD_REQUEST_BYTES_MAX;
 use crate::config::disk::RESERVE_MIN;
 use crate::config::kind::{
-    HostPort, List, MANY, Path, Quotas, SIZE, Switch, Text, Time, count, size_from, size_within,
+    HostPort, List, MANY, Maybe, Path, Quotas, SIZE, Switch, Text, Time, count, size_from,
+    size_within,
 };
 use crate::config::parse::{H, MS, S};
 
@@ -37,6 +38,20 @@ pub(super) static KEYS: &[Key] = &[
         Text,
         initial_cluster.token,
         "text that must be the same on all replicas of quorate.cluster.initial"
+    ),
+    key!(
+        "quorate.cluster.etcdIds",
+        AfterRestart,
+        Switch,
+        initial_cluster.has_etcd_ids,
+        "gives a cluster formed from quorate.cluster.initial the cluster and member IDs in the etcd API that etcd would derive"
+    ),
+    key!(
+        "quorate.cluster.learnersMax",
+        AfterRestart,
+        count(0..=100),
+        initial_cluster.learners_max,
+        "number of learners from which MemberAdd rejects another"
     ),
     key!(
         "quorate.cluster.ignoreBackup",
@@ -93,6 +108,48 @@ pub(super) static KEYS: &[Key] = &[
         Quotas,
         etcd.quotas,
         "maximum size of the keys and values under each prefix, such as app/=100MB, by-dev/=2GB; the prefix * covers all keys; the leader's setting applies"
+    ),
+    key!(
+        "quorate.etcd.quotaCountsHistory",
+        Immediately,
+        Switch,
+        etcd.quota_counts_history,
+        "MVCC history counts toward the quota of all keys, as in etcd"
+    ),
+    key!(
+        "quorate.etcd.bcryptCost",
+        Immediately,
+        count(4..=31),
+        etcd.bcrypt_cost,
+        "bcrypt cost of new password hashes of etcd's users"
+    ),
+    key!(
+        "quorate.etcd.tokenTtl",
+        Immediately,
+        Time(S),
+        etcd.token_ttl,
+        "how long a user's login stays valid on a replica without being used there"
+    ),
+    key!(
+        "quorate.etcd.tokenLifetime",
+        Immediately,
+        Maybe(Time(S)),
+        etcd.token_lifetime,
+        "how long a user's login stays valid at most"
+    ),
+    key!(
+        "quorate.etcd.streamsMax",
+        AfterRestart,
+        Maybe(count(1..=MANY)),
+        etcd_streams_max,
+        "maximum concurrent requests on one connection to the etcd port, and of all its JSON requests together; further ones wait"
+    ),
+    key!(
+        "quorate.etcd.defragmentAtStart",
+        AfterRestart,
+        Maybe(SIZE),
+        etcd_defragment_at_start,
+        "defragments the etcd keyspace at startup if that can free this much"
     ),
     key!(
         "quorate.etcd.watchProgressInterval",

@@ -51,7 +51,7 @@ async fn attempt(host: &Arc<Host>) -> Result<(), String> {
             None => Err(format!(
                 "cluster {cluster} already exists, and this replica's data directory is empty. To rejoin, remove its old \
                  ID, if it has one, with `quorate member remove ID --endpoints {at}` (see `member list`), then run `quorate member add \
-                 {own}={client} --endpoints {at}`",
+                 {own}={client} --endpoints {at}`. `etcdctl member remove` and `add` work too",
                 cluster = member.cluster_id,
                 at = member.client_address,
                 client = config.client_addr(),

@@ -21,7 +21,7 @@ const OLD_PREFIX: &str = "before-recovery-";
 const OLD_NAME: &str = "OLD_NAME";
 const LOCK: &str = "LOCK";
 /// A member's files, besides the lock. Other files in the directory, such as settings and certificates, stay.
-const MEMBER: [&str; 10] = [
+pub(in crate::membership) const MEMBER: [&str; 10] = [
     "identity.json",
     "witness",
     "log",
@@ -38,8 +38,13 @@ fn sync(directory: &Path) -> io::Result<()> {
     File::open(directory)?.sync_all()
 }
 
+/// Whether a new member was being prepared when the last process ended.
+pub(in crate::membership) fn was_begun(directory: &Path) -> bool {
+    directory.join(STAGING).exists()
+}
+
 /// Returns an unused path for the new member.
-pub(super) fn begin(directory: &Path) -> io::Result<PathBuf> {
+pub(in crate::membership) fn begin(directory: &Path) -> io::Result<PathBuf> {
     let staging = directory.join(STAGING);
     if staging.exists() {
         fs::remove_dir_all(&staging)?;
@@ -49,7 +54,7 @@ pub(super) fn begin(directory: &Path) -> io::Result<PathBuf> {
 
 /// Replaces the member of `old_cluster` with the one at the path that [`begin`] returned. The caller holds the
 /// directory's lock. Returns where the old files are.
-pub(super) fn commit(directory: &Path, old_cluster: &str) -> io::Result<PathBuf> {
+pub(in crate::membership) fn commit(directory: &Path, old_cluster: &str) -> io::Result<PathBuf> {
     let (staging, old_name) = (
         directory.join(STAGING),
         format!("{OLD_PREFIX}{old_cluster}"),
@@ -64,7 +69,7 @@ pub(super) fn commit(directory: &Path, old_cluster: &str) -> io::Result<PathBuf>
 }
 
 /// Completes a swap that was interrupted. Returns whether there was one.
-pub(super) fn resume(directory: &Path) -> io::Result<bool> {
+pub(in crate::membership) fn resume(directory: &Path) -> io::Result<bool> {
     if ![COMMITTED, INSTALLING]
         .iter()
         .any(|name| directory.join(name).exists())

@@ -24,7 +24,11 @@ pub(super) struct SharedPort<S> {
 
 fn is_etcd_request(request: &Request<Body>) -> bool {
     let path = request.uri().path();
-    let is_etcd = Call::is_etcd_path(path) || path.starts_with("/v3") || ETCD_PAGES.contains(&path);
+    let is_etcd = Call::is_etcd_path(path)
+        || path.starts_with("/v3")
+        || ETCD_PAGES.contains(&path)
+        || path.starts_with("/livez/")
+        || path.starts_with("/readyz/");
     // A forwarded request goes to the client API: the follower expects Quorate's errors, and translates them itself.
     is_etcd && !request.headers().contains_key(headers::FORWARDED)
 }

@@ -5,6 +5,9 @@
 
 use std::convert::Infallible;
 use std::future::{Ready, ready};
+use std::io;
+use std::net::SocketAddr;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
@@ -16,6 +19,7 @@ use quorate_rpc::channel::{MAX_DECODE_BYTES, MAX_ENCODE_BYTES, client_port_setti
 use quorate_rpc::middleware::Outcome;
 use quorate_rpc::peer::Route;
 use quorate_rpc::proto::quorate::peer::peer_server::PeerServer;
+use quorate_rpc::socket::Listener;
 use quorate_rpc::status::{Code, not_applied, to_grpc};
 use quorate_rpc::tls::{Caller, incoming_within};
 use quorate_rpc::{AdmissionLayer, ConnectionSlots, headers, serve_port};
@@ -27,6 +31,7 @@ use tower::util::Oneshot;
 use tower::{Layer, Service, ServiceExt};
 
 use super::PeerService;
+use crate::config::Socket;
 use crate::ports::context::{ClientService, PortContext};
 use crate::process::open_files::PEERS_MAX;
 
@@ -34,23 +39,58 @@ const BACKLOG: u32 = 1024;
 /// The idle time before a ping, and the ping's timeout. The connecting side detects a dead connection sooner.
 const KEEP_ALIVE: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(8));
 
+/// A socket of the peer port. It listens only once the replica can respond. Until then, other members fail to connect
+/// at once instead of waiting.
+pub(in crate::ports) enum PeerSocket {
+    Tcp(TcpSocket),
+    Unix(PathBuf),
+}
+
+impl PeerSocket {
+    pub(in crate::ports) fn bind(socket: &Socket) -> io::Result<Self> {
+        let address = match socket {
+            Socket::Tcp(address) => *address,
+            Socket::Unix(path) => return Ok(Self::Unix(path.clone())),
+        };
+        let socket = if address.is_ipv4() {
+            TcpSocket::new_v4()
+        } else {
+            TcpSocket::new_v6()
+        }?;
+        socket.set_reuseaddr(true)?;
+        socket.bind(address).map(|()| Self::Tcp(socket))
+    }
+
+    pub(in crate::ports) fn tcp_address(&self) -> Option<SocketAddr> {
+        match self {
+            Self::Tcp(socket) => socket.local_addr().ok(),
+            Self::Unix(_) => None,
+        }
+    }
+
+    async fn listen(self) -> io::Result<Listener> {
+        match self {
+            Self::Tcp(socket) => socket.listen(BACKLOG).map(Listener::from),
+            Self::Unix(path) => Listener::bind_unix(&path).await,
+        }
+    }
+}
+
 /// Serves the peer port until `closed` is canceled, passing forwarded requests to `clients`. Returns why it stopped.
 pub(in crate::ports) async fn serve(
     context: PortContext,
-    socket: TcpSocket,
+    sockets: Vec<PeerSocket>,
     clients: ClientService,
     closed: CancellationToken,
 ) -> String {
     let host = context.host.clone();
-    let listener = match socket.listen(BACKLOG) {
-        Ok(listener) => listener,
-        Err(error) => {
-            return format!(
-                "cannot listen on {} (peers): {error}",
-                host.config().listen_peer
-            );
+    let mut listeners = Vec::new();
+    for (socket, url) in sockets.into_iter().zip(host.config().peer_urls()) {
+        match socket.listen().await {
+            Ok(listener) => listeners.push(listener),
+            Err(error) => return format!("cannot listen on {} (peers): {error}", url.socket),
         }
-    };
+    }
     let service = Arc::new(PeerService::new(context, closed.clone()));
     let raft = PeerServer::from_arc(service.clone())
         .max_decoding_message_size(MAX_DECODE_BYTES)
@@ -64,7 +104,15 @@ pub(in crate::ports) async fn serve(
         PEERS_MAX,
         "too many unauthenticated connections to the peer port",
     );
-    let connections = incoming_within(listener, host.security().peer_port.clone(), "peers", slots);
+    let accept = |listener| {
+        incoming_within(
+            listener,
+            host.security().peer_port.clone(),
+            "peers",
+            slots.clone(),
+        )
+    };
+    let connections = futures::stream::select_all(listeners.into_iter().map(accept));
     let connections = connections.filter_map(|connection| ready(connection.ok()));
     let mut settings = client_port_settings();
     settings.keep_alive = Some(KEEP_ALIVE);

@@ -1,0 +1,28 @@
+//! etcd's data directory: reads it for a takeover or an import, and writes one for the way back.
+
+mod database;
+mod history;
+mod member;
+mod new_member;
+mod wal;
+
+use std::io;
+
+pub use database::{EtcdDatabase, EtcdMember};
+pub use history::History;
+pub use member::{MemberError, StoppedMember};
+pub(crate) use new_member::FIRST_INDEX;
+pub use new_member::write_member;
+
+/// The subdirectory of etcd's data directory that has all its files.
+pub const MEMBER: &str = "member";
+
+/// The database, within [`MEMBER`].
+pub const DATABASE: &str = "snap/db";
+
+/// The default directory of the WAL, within [`MEMBER`].
+pub const WAL: &str = "wal";
+
+fn corrupt(what: impl Into<String>) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, what.into())
+}

@@ -1,0 +1,117 @@
+//! Checks that a stopped etcd member's database has every write that its cluster has acknowledged.
+
+use std::fs::{File, TryLockError};
+use std::io;
+use std::path::Path;
+
+use super::database::{EtcdDatabase, EtcdMember};
+use super::wal::{self, Summary};
+
+/// Why a member's database may lack acknowledged writes.
+#[derive(Debug, thiserror::Error)]
+pub enum MemberError {
+    /// Another process has locked the database.
+    #[error(
+        "etcd is running: its database is locked. Stop it with SIGTERM, or use a snapshot from `etcdctl snapshot save`"
+    )]
+    Running,
+    /// etcd was killed.
+    #[error(
+        "etcd did not stop cleanly: its WAL has writes that its database lacks. Start etcd again, then stop it with SIGTERM or use a snapshot from `etcdctl snapshot save`"
+    )]
+    BehindWal,
+    /// There is no WAL to compare with.
+    #[error(
+        "etcd's WAL is missing, so its database may lack the last writes. Pass etcd's --wal-dir, or restore the database with `etcdutl snapshot restore --skip-hash-check`"
+    )]
+    NoWal,
+    /// Other members may have continued without this one.
+    #[error(
+        "this is one of {0} members of an etcd cluster, and may be behind the others. Stop all writers, run `etcdctl snapshot save`, and use that snapshot"
+    )]
+    MayBeBehind(usize),
+    /// A file is corrupt or cannot be read.
+    #[error(transparent)]
+    Io(#[from] io::Error),
+}
+
+/// A stopped etcd member. etcd cannot start while this exists.
+pub struct StoppedMember {
+    /// Its database.
+    pub database: EtcdDatabase,
+    /// The members of its cluster.
+    pub members: Vec<EtcdMember>,
+    wal: Option<Summary>,
+}
+
+impl StoppedMember {
+    /// Whether a directory has files of etcd's WAL.
+    pub fn has_wal(directory: &Path) -> bool {
+        wal::files(directory).is_ok_and(|files| !files.is_empty())
+    }
+
+    /// Opens and locks a member's database, and reads its WAL.
+    ///
+    /// # Errors
+    /// etcd is running, or the files cannot be read.
+    pub fn open(database: &Path, wal: &Path) -> Result<Self, MemberError> {
+        let file = File::open(database)?;
+        match file.try_lock_shared() {
+            Ok(()) => {}
+            Err(TryLockError::WouldBlock) => return Err(MemberError::Running),
+            Err(TryLockError::Error(error)) => return Err(error.into()),
+        }
+        let database = EtcdDatabase::open(file)?;
+        let wal = wal::summarize(wal, database.applied_index()?)?;
+        Ok(Self {
+            members: database.members()?,
+            database,
+            wal,
+        })
+    }
+
+    /// Checks that the database has all writes of this member's WAL.
+    ///
+    /// # Errors
+    /// It has not, or there is no WAL.
+    pub fn check_wal(&self) -> Result<(), MemberError> {
+        match &self.wal {
+            None => Err(MemberError::NoWal),
+            Some(wal) if wal.unapplied > 0 || wal.is_torn => Err(MemberError::BehindWal),
+            Some(_) => Ok(()),
+        }
+    }
+
+    /// Checks that no other member can have later writes.
+    ///
+    /// # Errors
+    /// There are other voters, and the cluster has run since it was restored.
+    pub fn check_cluster(&self) -> Result<(), MemberError> {
+        let is_own = |member: &EtcdMember| self.own().is_none_or(|own| own.id == member.id);
+        let voters: Vec<_> = self
+            .members
+            .iter()
+            .filter(|member| !member.is_learner)
+            .collect();
+        match self.is_freshly_restored() || (voters.len() <= 1 && voters.into_iter().all(is_own)) {
+            true => Ok(()),
+            false => Err(MemberError::MayBeBehind(self.members.len())),
+        }
+    }
+
+    /// Whether `etcdutl snapshot restore` has written this member, and it has not been in a running cluster since.
+    pub fn is_freshly_restored(&self) -> bool {
+        self.wal.as_ref().is_some_and(Summary::is_freshly_restored)
+    }
+
+    /// This member's entry among the members.
+    pub fn own(&self) -> Option<&EtcdMember> {
+        let id = self.wal.as_ref()?.metadata.member_id;
+        self.members.iter().find(|member| member.id == id)
+    }
+
+    /// The ID of its cluster.
+    pub fn cluster_id(&self) -> u64 {
+        self.wal.as_ref().map_or(0, |wal| wal.metadata.cluster_id)
+    }
+}

@@ -1,0 +1,44 @@
+//! Checks that a file for `--from-file` has every write that etcd has acknowledged.
+
+use std::path::Path;
+
+use quorate_etcd_server::files::{MemberError, StoppedMember, WAL};
+
+use crate::error::CliError;
+
+/// Checks a member's database against its lock, its WAL and its cluster. A snapshot has none of these, and passes.
+pub(super) fn check(path: &Path, is_forced: bool) -> Result<Option<StoppedMember>, CliError> {
+    let failed = |error| CliError::failed(error).context(path.display().to_string());
+    let real = path.canonicalize().unwrap_or_else(|_| path.to_owned());
+    let member_directory = real
+        .parent()
+        .filter(|parent| parent.ends_with("snap"))
+        .and_then(Path::parent);
+    let wal = member_directory.map_or_else(|| real.join(WAL), |directory| directory.join(WAL));
+    let member = match StoppedMember::open(path, &wal) {
+        // Reading the file reports what is wrong with it.
+        Err(MemberError::Io(_)) if !StoppedMember::has_wal(&wal) => return Ok(None),
+        member => member.map_err(failed)?,
+    };
+    match member.check_wal() {
+        Err(MemberError::NoWal) => return Ok(Some(member)),
+        checked => checked.map_err(failed)?,
+    }
+    if let Err(error) = member.check_cluster()
+        && !is_forced
+    {
+        return Err(failed(error).hint("to import this member's data anyway, add --force"));
+    }
+    if member_directory
+        .and_then(Path::parent)
+        .is_some_and(|directory| directory.join("identity.json").exists())
+        && !is_forced
+    {
+        let problem = anyhow::anyhow!(
+            "{} is outdated: Quorate has its own data in that directory",
+            path.display()
+        );
+        return Err(CliError::failed(problem).hint("to import etcd's old data anyway, add --force"));
+    }
+    Ok(Some(member))
+}

@@ -1,0 +1,142 @@
+//! Converts a stopped replica's data directory into that of a single etcd member, with the current data.
+//!
+//! Invariant: etcd cannot start until its new files are complete, and Quorate cannot start once etcd can. The old files
+//! of both are kept in a subdirectory.
+
+use std::fs::{self, DirBuilder, File};
+use std::io;
+use std::os::unix::fs::DirBuilderExt;
+use std::path::{Path, PathBuf};
+
+use quorate_etcd_server::files::{EtcdMember, MEMBER, write_member};
+use quorate_meta::State;
+use quorate_raft_store::{Member, MemberId};
+use quorate_replica::machine::EtcdRows;
+
+use super::recovery::{RecoveryError, open_survivor, swap};
+use crate::replica::etcd_guard;
+
+/// etcd's new files, until they are complete.
+const STAGING: &str = "hand-back.tmp";
+
+/// What etcd will start with.
+#[derive(Debug)]
+pub struct HandedBack {
+    /// The number of keys.
+    pub keys: u64,
+    /// The number of leases.
+    pub leases: u64,
+    /// The revision of the store.
+    pub revision: i64,
+    /// Whether authentication is enabled.
+    pub has_auth: bool,
+    /// The subdirectory with Quorate's files, and with etcd's from before a takeover.
+    pub old_files: PathBuf,
+}
+
+fn etcd_member(state: &State, node: MemberId, listed: Option<&Member>) -> EtcdMember {
+    let attributes = state
+        .member_attributes()
+        .iter()
+        .find(|it| it.node_id == node.0)
+        .cloned()
+        .unwrap_or_default();
+    let peer_urls = match (attributes.peer_urls.is_empty(), listed) {
+        (true, Some(listed)) => vec![format!("http://{}", listed.peer_addr)],
+        _ => attributes.peer_urls.split(',').map(str::to_owned).collect(),
+    };
+    let id = if attributes.etcd_id == 0 {
+        node.0
+    } else {
+        attributes.etcd_id
+    };
+    EtcdMember {
+        id,
+        name: attributes.name,
+        peer_urls,
+        is_learner: false,
+    }
+}
+
+fn remove_if_present(directory: &Path) -> io::Result<()> {
+    if directory.exists() {
+        fs::remove_dir_all(directory)
+    } else {
+        Ok(())
+    }
+}
+
+/// Hands a data directory back to etcd. Unless `is_forced`, the replica must be its cluster's only member.
+///
+/// # Errors
+/// The replica runs, may be behind other members or has data that etcd cannot hold, or the disk failed.
+pub async fn hand_back(path: &Path, is_forced: bool) -> Result<HandedBack, RecoveryError> {
+    let rejected = |problem: &str| RecoveryError::Rejected(problem.to_owned());
+    let (directory, survivor) = open_survivor(path)?;
+    let own = directory
+        .identity()
+        .ok_or_else(|| rejected("the directory belongs to no cluster"))?;
+    let members = survivor.members();
+    if members.len() > 1 && !is_forced {
+        return Err(rejected(
+            "this replica is one of several members, and may be behind the others. Stop all writers, then all followers, then the leader, and run this command with --force on the leader's directory. Add the other members to etcd afterwards",
+        ));
+    }
+    let listed = members
+        .iter()
+        .find(|(id, _)| *id == own.node_id)
+        .map(|(_, member)| member);
+    let (staging, scratch) = (path.join(STAGING), swap::begin(path)?);
+    remove_if_present(&staging)?;
+    let writing = survivor.read_latest(&scratch, |state, view| {
+let rows = EtcdRows(view);
+let head = quorate_etcd::head(&rows)?;
+if state.counts().collections > 0 || quorate_etcd::lease(&rows, quorate_coord::milvus::LEASE)?.is_some() {
+return Err(rejected("this cluster is a DataCoord, and etcd would not get its segments, so Milvus would delete all its files. Start it, and run `quorate migrate milvus --back` first"));
+}
+if head.is_closed { return Err(rejected("a copy into this cluster is unfinished, so its keys are incomplete")); }
+let temporary = path.to_owned();
+write_member(&rows, &etcd_member(state, own.node_id, listed), &staging, Box::new(move || tempfile::tempfile_in(&temporary)))?;
+Ok((head, quorate_etcd::auth::read(&rows)?.enabled))
+});
+    let written = Box::pin(writing).await;
+    drop(survivor);
+    remove_if_present(&scratch)?;
+    let (head, has_auth) = written.map_err(|error| RecoveryError::Restore(error.into()))??;
+    let old_files = path.join(format!("before-hand-back-{}", own.cluster_id));
+    install(path, &staging, &old_files)?;
+    Ok(HandedBack {
+        keys: head.keys,
+        leases: head.leases,
+        revision: head.revision,
+        has_auth,
+        old_files,
+    })
+}
+
+fn install(path: &Path, staging: &Path, old_files: &Path) -> io::Result<()> {
+    DirBuilder::new()
+        .recursive(true)
+        .mode(0o700)
+        .create(old_files)?;
+    let move_aside = |name: &str| match path.join(name).exists() {
+        // After an interruption, the name may be taken by an earlier attempt's files.
+        true => fs::rename(
+            path.join(name),
+            (0..)
+                .map(|n| old_files.join(name.to_owned() + &"~".repeat(n)))
+                .find(|free| !free.exists())
+                .unwrap_or_default(),
+        ),
+        false => Ok(()),
+    };
+    etcd_guard::block_etcd(path);
+    move_aside(MEMBER)?;
+    fs::rename(staging, path.join(MEMBER))?;
+    File::open(path)?.sync_all()?;
+    etcd_guard::remove(path)?;
+    // The identity goes last: while it is there, Quorate reports both kinds of data instead of taking over.
+    swap::MEMBER.into_iter().rev().try_for_each(move_aside)?;
+    File::open(old_files)?.sync_all()?;
+    File::open(path)?.sync_all()
+}

@@ -140,9 +140,22 @@ impl EtcdServer {
             )
         });
         match head.no_space() {
-NoSpace::Manual => QuotaAlarms { full: Some("an operator has activated NOSPACE, so puts are rejected; run `etcdctl alarm disarm`".into()), low: text },
-_ if is_full => QuotaAlarms { full: text.map(|text| format!("writes were rejected: {text}")), low: None },
-_ => QuotaAlarms { full: None, low: text },
-}
+            NoSpace::Manual => QuotaAlarms {
+                full: Some(
+                    "an operator has activated NOSPACE, so puts are rejected; run `etcdctl alarm \
+                     disarm`"
+                        .into(),
+                ),
+                low: text,
+            },
+            _ if is_full => QuotaAlarms {
+                full: text.map(|text| format!("writes were rejected: {text}")),
+                low: None,
+            },
+            _ => QuotaAlarms {
+                full: None,
+                low: text,
+            },
+        }
     }
 }

@@ -183,17 +183,19 @@ impl AccessError {
             | Self::Denied(text)
             | Self::UserDenied(text) => text,
             Self::NoUser => {
-                "authentication is enabled, but the request has no credentials; log in as one of etcd's users (`--user NAME`), or send a token"
+                "authentication is enabled, but the request has no credentials; log in as one of \
+                 etcd's users (`--user NAME`), or send a token"
             }
             Self::InvalidUserToken => {
                 "the login has expired, or its user or password has changed; log in again"
             }
             Self::Behind => {
-                "this replica is still catching up and does not recognize the token; try another replica"
+                "this replica is still catching up and does not recognize the token; try another \
+                 replica"
             }
             Self::UnknownToken => {
-                "unknown token: it is mistyped, was revoked, or belongs to another cluster; `quorate tokens list` \
-                 shows the existing tokens"
+                "unknown token: it is mistyped, was revoked, or belongs to another cluster; \
+                 `quorate tokens list` shows the existing tokens"
             }
         }
     }
@@ -290,7 +292,8 @@ impl Access {
         };
         if tokens.has_ended(token) {
             return Err(AccessError::ExpiredToken(format!(
-                "the token {} has expired; an operator can create a new one with `quorate tokens create`",
+                "the token {} has expired; an operator can create a new one with `quorate tokens \
+                 create`",
                 token.name
             )));
         }
@@ -341,8 +344,9 @@ impl Access {
                     return Ok(keeps_bounds.then_some(keys));
                 }
                 return Err(AccessError::Denied(format!(
-                    "{} requires an unrestricted role, but {identity} is a {role} only for keys with the prefix {}; \
-                     an operator can create a token with `quorate tokens create --role {role}`, without --prefix",
+                    "{} requires an unrestricted role, but {identity} is a {role} only for keys \
+                     with the prefix {}; an operator can create a token with `quorate tokens \
+                     create --role {role}`, without --prefix",
                     name_of(path),
                     keys.prefixes().join(" or "),
                 )));
@@ -375,8 +379,8 @@ fn role_error(path: &str, open_to: Allowed, found: &str) -> String {
         _ => Role::Operator,
     };
     format!(
-        "{} is for the role {}, but {found}; an operator can create a token with `quorate tokens create --role \
-         {role}`; send it as `authorization: Bearer TOKEN`",
+        "{} is for the role {}, but {found}; an operator can create a token with `quorate tokens \
+         create --role {role}`; send it as `authorization: Bearer TOKEN`",
         name_of(path),
         open_to.names(),
     )
@@ -433,8 +437,8 @@ impl OperatorToken {
             std::fs::read_to_string(&self.path).map_err(|error| problem(&error.to_string()))?;
         match text.trim() {
             text if text.len() < OPERATOR_TOKEN_BYTES_MIN => Err(problem(&format!(
-                "the token is shorter than {OPERATOR_TOKEN_BYTES_MIN} characters and could be guessed; generate one \
-                 with `openssl rand -hex 32`"
+                "the token is shorter than {OPERATOR_TOKEN_BYTES_MIN} characters and could be \
+                 guessed; generate one with `openssl rand -hex 32`"
             ))),
             text => Ok(hash(text)),
         }

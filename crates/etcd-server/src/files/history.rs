@@ -221,7 +221,7 @@ impl<'a> History<'a> {
             } else if let (kind, Some(kv)) = (event.r#type(), event.kv)
                 && !self.replaced.contains(&kv.key)
             {
-                // An unfinished compaction leaves several versions of a key. Each gets its own import, to keep their order.
+                // An unfinished compaction leaves several versions of a key. Separate imports keep their order.
                 imports.push(match kind {
                     EventType::Put => Import {
                         keys: vec![kv],
@@ -283,7 +283,8 @@ impl<'a> History<'a> {
             return Ok(());
         };
         Err(corrupt(format!(
-            "{difference}; compact etcd to its current revision and try again, or copy it with `quorate migrate etcd --from`"
+            "{difference}; compact etcd to its current revision and try again, or copy it with \
+             `quorate migrate etcd --from`"
         )))
     }
 }

@@ -12,22 +12,26 @@ use super::wal::{self, Summary};
 pub enum MemberError {
     /// Another process has locked the database.
     #[error(
-        "etcd is running: its database is locked. Stop it with SIGTERM, or use a snapshot from `etcdctl snapshot save`"
+        "etcd is running: its database is locked. Stop it with SIGTERM, or use a snapshot from \
+         `etcdctl snapshot save`"
     )]
     Running,
     /// etcd was killed.
     #[error(
-        "etcd did not stop cleanly: its WAL has writes that its database lacks. Start etcd again, then stop it with SIGTERM or use a snapshot from `etcdctl snapshot save`"
+        "etcd did not stop cleanly: its WAL has writes that its database lacks. Start etcd again, \
+         then stop it with SIGTERM or use a snapshot from `etcdctl snapshot save`"
     )]
     BehindWal,
     /// There is no WAL to compare with.
     #[error(
-        "etcd's WAL is missing, so its database may lack the last writes. Pass etcd's --wal-dir, or restore the database with `etcdutl snapshot restore --skip-hash-check`"
+        "etcd's WAL is missing, so its database may lack the last writes. Pass etcd's --wal-dir, \
+         or restore the database with `etcdutl snapshot restore --skip-hash-check`"
     )]
     NoWal,
     /// Other members may have continued without this one.
     #[error(
-        "this is one of {0} members of an etcd cluster, and may be behind the others. Stop all writers, run `etcdctl snapshot save`, and use that snapshot"
+        "this is one of {0} members of an etcd cluster, and may be behind the others. Stop all \
+         writers, run `etcdctl snapshot save`, and use that snapshot"
     )]
     MayBeBehind(usize),
     /// A file is corrupt or cannot be read.

@@ -101,7 +101,7 @@ where
         }
     }
 
-    /// Ends the watches whose keys the client may no longer read. It runs after events are read and before they are sent.
+    /// Ends the watches whose keys the client may no longer read. It runs between reading events and sending them.
     async fn enforce_bounds(&mut self) -> Step<()> {
         let Some(bounds) = (self.bounds_source.refresh)() else {
             return Ok(());
@@ -247,14 +247,18 @@ where
         let keys = WatchKeys::new(&request.key, &request.range_end).ok_or(EMPTY_RANGE)?;
         if self.table.len() >= STREAM_WATCHES_MAX {
             return Err(format!(
-                "this stream has reached the limit of {STREAM_WATCHES_MAX} watches; open another stream"
+                "this stream has reached the limit of {STREAM_WATCHES_MAX} watches; open another \
+                 stream"
             ));
         }
         let id = self.table.free_id(request.watch_id).ok_or(DUPLICATE_ID)?;
-        let told = self.follower.add(id, &keys).map_err(|WatchMemoryExceeded| {
-            "the memory limit for watches on this connection or replica is reached; cancel some watches, or use \
-             another replica"
-        })?;
+        let told = self
+            .follower
+            .add(id, &keys)
+            .map_err(|WatchMemoryExceeded| {
+                "the memory limit for watches on this connection or replica is reached; cancel \
+                 some watches, or use another replica"
+            })?;
         let first = match request.start_revision {
             0 => revision + 1,
             first => first,

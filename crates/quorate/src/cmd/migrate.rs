@@ -212,15 +212,16 @@ async fn from_file(
     datacoord::check_leases(&file.leases)?;
     if !file.is_verified {
         quorate_runtime::stderr::tell!(
-            "warning: {name} has no hash, so its values could not be verified. If it was copied without its WAL, it may lack etcd's last writes"
+            "warning: {name} has no hash, so its values could not be verified. If it was copied \
+             without its WAL, it may lack etcd's last writes"
         );
     }
     // A member's own database, which has no hash, ends where the member stopped.
     if bump.is_none() && file.is_verified {
         quorate_runtime::stderr::tell!(
-            "warning: revisions continue from {}. If etcd took writes after this snapshot was saved, clients have seen \
-             later ones, and their watches will miss changes: restart all clients, or import into a new cluster with \
-             --bump-revision 1000000000",
+            "warning: revisions continue from {}. If etcd took writes after this snapshot was \
+             saved, clients have seen later ones, and their watches will miss changes: restart \
+             all clients, or import into a new cluster with --bump-revision 1000000000",
             file.revision
         );
     }
@@ -264,7 +265,8 @@ async fn must_be_unused(etcd: &EtcdStore, from: i64) -> Result<(), CliError> {
                 "a client is writing to the etcd cluster, most recently to key {key:?}"
             );
             Err(CliError::failed(problem).hint(
-                "check that this is the right cluster, and stop its writers: their keys would be deleted",
+                "check that this is the right cluster, and stop its writers: their keys would be \
+                 deleted",
             ))
         }
     }

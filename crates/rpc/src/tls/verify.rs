@@ -31,11 +31,14 @@ use super::{TlsError, TlsOptions, read_pem};
 const EXPLANATIONS: [(&str, &str); 9] = [
     (
         "UnsupportedCertVersion",
-        "is X.509 version 1, which is accepted only from a client and only if the trusted CA signed it directly; reissue it as version 3, for example by adding `-extfile` with an extendedKeyUsage to `openssl x509 -req`",
+        "is X.509 version 1, which is accepted only from a client and only if the trusted CA \
+         signed it directly; reissue it as version 3, for example by adding `-extfile` with an \
+         extendedKeyUsage to `openssl x509 -req`",
     ),
     (
         "CaUsedAsEndEntity",
-        "is a CA certificate that no trusted CA signed directly; trust it, or reissue it with basicConstraints=CA:FALSE",
+        "is a CA certificate that no trusted CA signed directly; trust it, or reissue it with \
+         basicConstraints=CA:FALSE",
     ),
     ("Revoked", "is on the certificate revocation list"),
     (
@@ -60,7 +63,8 @@ const EXPLANATIONS: [(&str, &str); 9] = [
     ),
     (
         "EndEntityUsedAsCa",
-        "is signed by a certificate that is not a CA's; reissue that one with basicConstraints=CA:TRUE",
+        "is signed by a certificate that is not a CA's; reissue that one with \
+         basicConstraints=CA:TRUE",
     ),
 ];
 

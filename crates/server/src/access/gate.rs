@@ -84,7 +84,7 @@ impl Gate {
                         {
                             Ok(None)
                         }
-                        // Milvus's components cannot authenticate to the DataCoord, whose methods read no etcd keys for them.
+                        // Milvus's components cannot log in to the DataCoord, which returns no etcd keys to them.
                         Err(AccessError::NoUser) if !has_roles => {
                             at_open_port(OpenPort::DataCoord).or(Err(AccessError::NoUser))
                         }

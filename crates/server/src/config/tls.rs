@@ -26,19 +26,25 @@ impl Config {
                 || !options.allowed_names.is_empty();
             if restricts && files.ca.is_none() {
                 return fail(format!(
-                    "{section}: a revocation list and allowed names require a CA, without which no certificate is checked"
+                    "{section}: a revocation list and allowed names require a CA, without which \
+                     no certificate is checked"
                 ));
             }
             if options.self_signed && files.cert.is_none() {
                 return fail(format!(
-                    "{section}.selfSigned requires cert and key, the paths of the files to generate"
+                    "{section}.selfSigned requires cert and key, the paths of the files to \
+                     generate"
                 ));
             }
         }
         if self.peer_options.self_signed
             && (self.peer_tls.ca.is_some() || !self.peer_common_names.is_empty())
         {
-            return fail("quorate.peer.tls.selfSigned verifies no certificate, so it excludes ca and commonNames".to_owned());
+            return fail(
+                "quorate.peer.tls.selfSigned verifies no certificate, so it excludes ca and \
+                 commonNames"
+                    .to_owned(),
+            );
         }
         Ok(())
     }
@@ -61,13 +67,14 @@ impl PortSecurity {
     pub(crate) fn load(config: &Config) -> Result<Self, ServerError> {
         if config.peer_insecure {
             tracing::warn!(
-                "TLS between replicas is disabled (quorate.peer.insecure): any host that can reach the peer port \
-                 can act as a replica"
+                "TLS between replicas is disabled (quorate.peer.insecure): any host that can \
+                 reach the peer port can act as a replica"
             );
         }
         if config.peer_options.self_signed {
             tracing::warn!(
-                "replicas use self-signed certificates: their traffic is encrypted, but any host that can reach the peer port can act as a replica"
+                "replicas use self-signed certificates: their traffic is encrypted, but any host \
+                 that can reach the peer port can act as a replica"
             );
         }
         for (files, options, address) in [
@@ -108,8 +115,9 @@ impl PortSecurity {
             (None, None)
         } else if peer.cert.is_none() || (peer.ca.is_none() && !config.peer_options.self_signed) {
             return Err(ServerError::Security(
-                "replicas require TLS: set quorate.peer.tls.cert, quorate.peer.tls.key and quorate.peer.tls.ca; \
-                 `quorate certs` generates the files. On a trusted network, set quorate.peer.insecure: true instead"
+                "replicas require TLS: set quorate.peer.tls.cert, quorate.peer.tls.key and \
+                 quorate.peer.tls.ca; `quorate certs` generates the files. On a trusted network, \
+                 set quorate.peer.insecure: true instead"
                     .to_owned(),
             ));
         } else {

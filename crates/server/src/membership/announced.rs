@@ -93,7 +93,8 @@ pub(crate) async fn begin(membership: &Membership) -> Result<Announcement<'_>, S
     replica.node().epoch().map_err(|error| error.to_grpc())?;
     if replica.node().state().feature_level() < MEMBER_ATTRIBUTES {
         return Err(Status::failed_precondition(
-            "members cannot be added or updated through the etcd API until every replica is upgraded; use `quorate member`",
+            "members cannot be added or updated through the etcd API until every replica is \
+             upgraded; use `quorate member`",
         ));
     }
     let _changing = changes::lock_changes(membership).await?;

@@ -79,7 +79,9 @@ pub async fn hand_back(path: &Path, is_forced: bool) -> Result<HandedBack, Recov
     let members = survivor.members();
     if members.len() > 1 && !is_forced {
         return Err(rejected(
-            "this replica is one of several members, and may be behind the others. Stop all writers, then all followers, then the leader, and run this command with --force on the leader's directory. Add the other members to etcd afterwards",
+            "this replica is one of several members, and may be behind the others. Stop all \
+             writers, then all followers, then the leader, and run this command with --force on \
+             the leader's directory. Add the other members to etcd afterwards",
         ));
     }
     let listed = members
@@ -89,16 +91,31 @@ pub async fn hand_back(path: &Path, is_forced: bool) -> Result<HandedBack, Recov
     let (staging, scratch) = (path.join(STAGING), swap::begin(path)?);
     remove_if_present(&staging)?;
     let writing = survivor.read_latest(&scratch, |state, view| {
-let rows = EtcdRows(view);
-let head = quorate_etcd::head(&rows)?;
-if state.counts().collections > 0 || quorate_etcd::lease(&rows, quorate_coord::milvus::LEASE)?.is_some() {
-return Err(rejected("this cluster is a DataCoord, and etcd would not get its segments, so Milvus would delete all its files. Start it, and run `quorate migrate milvus --back` first"));
-}
-if head.is_closed { return Err(rejected("a copy into this cluster is unfinished, so its keys are incomplete")); }
-let temporary = path.to_owned();
-write_member(&rows, &etcd_member(state, own.node_id, listed), &staging, Box::new(move || tempfile::tempfile_in(&temporary)))?;
-Ok((head, quorate_etcd::auth::read(&rows)?.enabled))
-});
+        let rows = EtcdRows(view);
+        let head = quorate_etcd::head(&rows)?;
+        if state.counts().collections > 0
+            || quorate_etcd::lease(&rows, quorate_coord::milvus::LEASE)?.is_some()
+        {
+            return Err(rejected(
+                "this cluster is a DataCoord, and etcd would not get its segments, so Milvus \
+                 would delete all its files. Start it, and run `quorate migrate milvus --back` \
+                 first",
+            ));
+        }
+        if head.is_closed {
+            return Err(rejected(
+                "a copy into this cluster is unfinished, so its keys are incomplete",
+            ));
+        }
+        let temporary = path.to_owned();
+        write_member(
+            &rows,
+            &etcd_member(state, own.node_id, listed),
+            &staging,
+            Box::new(move || tempfile::tempfile_in(&temporary)),
+        )?;
+        Ok((head, quorate_etcd::auth::read(&rows)?.enabled))
+    });
     let written = Box::pin(writing).await;
     drop(survivor);
     remove_if_present(&scratch)?;

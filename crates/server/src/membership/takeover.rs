@@ -54,7 +54,8 @@ async fn run(config: &Config, wal_dir: Option<&Path>) -> Result<(), String> {
     ) {
         (false, false) if StoppedMember::has_wal(wal) => {
             return Err(format!(
-                "there is a WAL in {}, but no {MEMBER}/{DATABASE}. Correct --data-dir, or remove the WAL to start empty",
+                "there is a WAL in {}, but no {MEMBER}/{DATABASE}. Correct --data-dir, or remove \
+                 the WAL to start empty",
                 wal.display()
             ));
         }
@@ -62,11 +63,18 @@ async fn run(config: &Config, wal_dir: Option<&Path>) -> Result<(), String> {
         (true, true) if etcd_guard::is_taken_over(directory).map_err(text)? => return Ok(()),
         (true, true) => {
             return Err(format!(
-                "the directory also has Quorate's own data, and the two are unrelated or have diverged. To keep Quorate's data, move {MEMBER}/ out of the directory. To keep etcd's, move everything else out"
+                "the directory also has Quorate's own data, and the two are unrelated or have \
+                 diverged. To keep Quorate's data, move {MEMBER}/ out of the directory. To keep \
+                 etcd's, move everything else out"
             ));
         }
         (false, true) if etcd_guard::exists(directory) && !swap::was_begun(directory) => {
-            return Err("Quorate has run here since, but its own data is gone, so etcd's data may be outdated. To use it anyway, delete the file `proxy`; to start empty, empty the directory".to_owned());
+            return Err(
+                "Quorate has run here since, but its own data is gone, so etcd's data may be \
+                 outdated. To use it anyway, delete the file `proxy`; to start empty, empty the \
+                 directory"
+                    .to_owned(),
+            );
         }
         (false, true) => {}
     }
@@ -77,7 +85,9 @@ async fn run(config: &Config, wal_dir: Option<&Path>) -> Result<(), String> {
     match member.check_cluster() {
         Err(error @ MemberError::MayBeBehind(_)) if !is_forced => {
             return Err(format!(
-                "{error}: restore it on every member with `etcdutl snapshot restore`, and start Quorate on the new directories. To continue with this member alone, add --force-new-cluster"
+                "{error}: restore it on every member with `etcdutl snapshot restore`, and start \
+                 Quorate on the new directories. To continue with this member alone, add \
+                 --force-new-cluster"
             ));
         }
         _ => {}
@@ -103,7 +113,8 @@ async fn run(config: &Config, wal_dir: Option<&Path>) -> Result<(), String> {
     drop(lock);
     tracing::info!(
         cluster = plan.cluster_id,
-        "took over etcd's data; its files are unchanged, and `quorate migrate etcd --hand-back` goes back to etcd"
+        "took over etcd's data; its files are unchanged, and `quorate migrate etcd --hand-back` \
+         goes back to etcd"
     );
     Ok(())
 }

@@ -11,9 +11,10 @@ use quorate_etcd_server::files::{DATABASE, MEMBER};
 
 const GUARD: &str = "proxy";
 
-const TEXT: &str = "This is the data directory of a Quorate replica. This file keeps etcd from starting here, because etcd\n\
-                    would serve an empty or outdated store. To go back to etcd with the current data, stop Quorate and run\n\
-                    \n    quorate migrate etcd --hand-back THIS_DIRECTORY\n";
+const TEXT: &str = "This is the data directory of a Quorate replica. This file keeps etcd from \
+                    starting here, because etcd\nwould serve an empty or outdated store. To go \
+                    back to etcd with the current data, stop Quorate and run\n\n    quorate \
+                    migrate etcd --hand-back THIS_DIRECTORY\n";
 
 /// bbolt's two meta pages, of which every transaction changes one, are within this many bytes.
 const META_BYTES: u64 = 128 << 10;

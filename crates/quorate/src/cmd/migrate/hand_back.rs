@@ -32,7 +32,8 @@ pub(super) async fn run(directory: &Path, is_forced: bool) -> Result<CommandOutp
         false => "authentication is disabled, and Quorate's tokens do not apply to etcd",
     };
     let text = format!(
-        "{} now has etcd's data: {keys} keys and {leases} leases at revision {revision}; {access}\nstart etcd on it as a single member, without --wal-dir. The old files are in {}",
+        "{} now has etcd's data: {keys} keys and {leases} leases at revision {revision}; \
+         {access}\nstart etcd on it as a single member, without --wal-dir. The old files are in {}",
         directory.display(),
         old_files.display()
     );

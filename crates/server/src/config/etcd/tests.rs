@@ -57,7 +57,8 @@ fn single_dashes_and_variables_work_and_a_revision_count_is_not_hours() {
         ("ETCD_VERSION", "3.5.18"),
         ("ETCD_SERVICE_HOST", "10.96.0.7"),
     ];
-    let line = "-advertise-client-urls=http://etcd:2379 -listen-client-urls http://0.0.0.0:2379 --data-dir /etcd";
+    let line = "-advertise-client-urls=http://etcd:2379 -listen-client-urls http://0.0.0.0:2379 \
+                --data-dir /etcd";
     let (config, translation) = started(line, &variables);
     assert_eq!(config.data_dir, PathBuf::from("/etcd"));
     assert_eq!(config.etcd_addr().unwrap(), "etcd:2379");

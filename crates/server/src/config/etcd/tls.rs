@@ -1,4 +1,4 @@
-//! Translates etcd's TLS flags. As in etcd, those of a port without TLS are ignored, unless they ask for authentication.
+//! Translates etcd's TLS flags. As in etcd, those of a port without TLS are ignored, except for authentication.
 
 use std::path::Path;
 
@@ -132,7 +132,8 @@ pub(super) fn peers(
     } else if given.is_set(AUTO)? && given.get("--peer-cert-file").is_none() {
         if authenticates || given.get("--peer-trusted-ca-file").is_some() {
             return fail(format!(
-                "peer certificates cannot be checked with {AUTO}; use --peer-cert-file and --peer-key-file"
+                "peer certificates cannot be checked with {AUTO}; use --peer-cert-file and \
+                 --peer-key-file"
             ));
         }
         self_signed(AUTO, "peer", data_dir, out);

@@ -37,10 +37,28 @@ pub(super) static KEYS: &[Key] = &[
         listen_etcd,
         "listen addresses for the etcd API, usually port 2379; it uses the TLS and roles of the client port, unless quorate.etcd.insecure is set"
     ),
-    key!("quorate.listen.etcdUrls", AfterRestart, List(Parsed("URL")), listen_etcd_urls, "further sockets for the etcd API, each with its own scheme: http, https, unix or unixs"),
-key!("quorate.listen.peerUrls", AfterRestart, List(Parsed("URL")), listen_peer_urls, "several sockets, or a Unix socket, instead of quorate.listen.peer"),
-key!("quorate.listen.healthUrls", AfterRestart, List(Parsed("URL")), listen_health_urls, "several sockets instead of quorate.listen.health; https uses the TLS settings of the client port"),
-key!(
+    key!(
+        "quorate.listen.etcdUrls",
+        AfterRestart,
+        List(Parsed("URL")),
+        listen_etcd_urls,
+        "further sockets for the etcd API, each with its own scheme: http, https, unix or unixs"
+    ),
+    key!(
+        "quorate.listen.peerUrls",
+        AfterRestart,
+        List(Parsed("URL")),
+        listen_peer_urls,
+        "several sockets, or a Unix socket, instead of quorate.listen.peer"
+    ),
+    key!(
+        "quorate.listen.healthUrls",
+        AfterRestart,
+        List(Parsed("URL")),
+        listen_health_urls,
+        "several sockets instead of quorate.listen.health; https uses the TLS settings of the client port"
+    ),
+    key!(
         "quorate.listen.dataCoord",
         AfterRestart,
         Maybe(Address),
@@ -70,8 +88,14 @@ key!(
         "address advertised to clients"
     )
     .unset("listen.client"),
-    key!("quorate.advertise.etcdUrls", AfterRestart, List(Parsed("URL")), advertise_etcd_urls, "client URLs in etcd's member list, if there are several or they differ from the advertised client address"),
-key!(
+    key!(
+        "quorate.advertise.etcdUrls",
+        AfterRestart,
+        List(Parsed("URL")),
+        advertise_etcd_urls,
+        "client URLs in etcd's member list, if there are several or they differ from the advertised client address"
+    ),
+    key!(
         "quorate.advertise.peer",
         AfterRestart,
         HostPort,
@@ -107,12 +131,42 @@ key!(
         peer_common_names,
         "for certificates without the name peer.quorate: the common names that identify replicas, or * for any certificate of the CA; each certificate must be valid for its replica's peer address"
     ),
-    key!("quorate.peer.tls.selfSigned", AfterRestart, Switch, peer_options.self_signed, "generates cert and key at startup if they are missing or about to expire; replicas then do not authenticate each other"),
-key!("quorate.peer.tls.crl", AfterRestart, Maybe(Path), peer_options.crl, "certificate revocation list for replicas (PEM or DER); changes apply to new connections"),
-key!("quorate.peer.tls.allowedHosts", AfterRestart, List(Text), peer_options.allowed_hosts, "if set, the certificates of replicas must be valid for one of these host names or IP addresses"),
-key!("quorate.peer.tls.outgoing.cert", AfterRestart, Maybe(Path), peer_options.outgoing.cert, "certificate for outgoing connections, if it differs from quorate.peer.tls.cert (PEM)"),
-key!("quorate.peer.tls.outgoing.key", AfterRestart, Maybe(Path), peer_options.outgoing.key, "private key of quorate.peer.tls.outgoing.cert (PEM)"),
-key!(
+    key!(
+        "quorate.peer.tls.selfSigned",
+        AfterRestart,
+        Switch,
+        peer_options.self_signed,
+        "generates cert and key at startup if they are missing or about to expire; replicas then do not authenticate each other"
+    ),
+    key!(
+        "quorate.peer.tls.crl",
+        AfterRestart,
+        Maybe(Path),
+        peer_options.crl,
+        "certificate revocation list for replicas (PEM or DER); changes apply to new connections"
+    ),
+    key!(
+        "quorate.peer.tls.allowedHosts",
+        AfterRestart,
+        List(Text),
+        peer_options.allowed_hosts,
+        "if set, the certificates of replicas must be valid for one of these host names or IP addresses"
+    ),
+    key!(
+        "quorate.peer.tls.outgoing.cert",
+        AfterRestart,
+        Maybe(Path),
+        peer_options.outgoing.cert,
+        "certificate for outgoing connections, if it differs from quorate.peer.tls.cert (PEM)"
+    ),
+    key!(
+        "quorate.peer.tls.outgoing.key",
+        AfterRestart,
+        Maybe(Path),
+        peer_options.outgoing.key,
+        "private key of quorate.peer.tls.outgoing.cert (PEM)"
+    ),
+    key!(
         "quorate.peer.insecure",
         AfterRestart,
         Switch,
@@ -147,17 +201,77 @@ key!(
         client_server_ca,
         "CA that signs the replicas' quorate.client.tls.cert (PEM), if it is neither quorate.client.tls.ca nor quorate.peer.tls.ca; needed only to forward requests to a leader below feature level 7"
     ),
-    key!("quorate.client.tls.selfSigned", AfterRestart, Switch, client_options.self_signed, "generates cert and key at startup if they are missing or about to expire"),
-key!("quorate.client.tls.crl", AfterRestart, Maybe(Path), client_options.crl, "certificate revocation list for clients (PEM or DER); changes apply to new connections"),
-key!("quorate.client.tls.allowedHosts", AfterRestart, List(Text), client_options.allowed_hosts, "if set, the certificates of clients must be valid for one of these host names or IP addresses"),
-key!("quorate.client.tls.outgoing.cert", AfterRestart, Maybe(Path), client_options.outgoing.cert, "certificate for outgoing connections, if it differs from quorate.client.tls.cert (PEM)"),
-key!("quorate.client.tls.outgoing.key", AfterRestart, Maybe(Path), client_options.outgoing.key, "private key of quorate.client.tls.outgoing.cert (PEM)"),
-key!("quorate.client.tls.commonNames", AfterRestart, List(Text), client_options.allowed_names, "if set, the certificates of clients must have one of these common names"),
-key!("quorate.tls.minVersion", AfterRestart, Parsed("TLS1.2, TLS1.3"), tls_protocols.min_version, "lowest TLS version on all ports"),
-key!("quorate.tls.maxVersion", AfterRestart, Parsed("TLS1.2, TLS1.3"), tls_protocols.max_version, "highest TLS version on all ports"),
-key!("quorate.tls.cipherSuites", AfterRestart, List(Text), tls_protocols.cipher_suites, "if set, the allowed TLS 1.2 cipher suites, by IANA name; unsupported ones are skipped"),
-key!("quorate.tls.selfSignedYears", AfterRestart, count(1..=100), self_signed_years, "validity of a generated self-signed certificate"),
-key!(
+    key!(
+        "quorate.client.tls.selfSigned",
+        AfterRestart,
+        Switch,
+        client_options.self_signed,
+        "generates cert and key at startup if they are missing or about to expire"
+    ),
+    key!(
+        "quorate.client.tls.crl",
+        AfterRestart,
+        Maybe(Path),
+        client_options.crl,
+        "certificate revocation list for clients (PEM or DER); changes apply to new connections"
+    ),
+    key!(
+        "quorate.client.tls.allowedHosts",
+        AfterRestart,
+        List(Text),
+        client_options.allowed_hosts,
+        "if set, the certificates of clients must be valid for one of these host names or IP addresses"
+    ),
+    key!(
+        "quorate.client.tls.outgoing.cert",
+        AfterRestart,
+        Maybe(Path),
+        client_options.outgoing.cert,
+        "certificate for outgoing connections, if it differs from quorate.client.tls.cert (PEM)"
+    ),
+    key!(
+        "quorate.client.tls.outgoing.key",
+        AfterRestart,
+        Maybe(Path),
+        client_options.outgoing.key,
+        "private key of quorate.client.tls.outgoing.cert (PEM)"
+    ),
+    key!(
+        "quorate.client.tls.commonNames",
+        AfterRestart,
+        List(Text),
+        client_options.allowed_names,
+        "if set, the certificates of clients must have one of these common names"
+    ),
+    key!(
+        "quorate.tls.minVersion",
+        AfterRestart,
+        Parsed("TLS1.2, TLS1.3"),
+        tls_protocols.min_version,
+        "lowest TLS version on all ports"
+    ),
+    key!(
+        "quorate.tls.maxVersion",
+        AfterRestart,
+        Parsed("TLS1.2, TLS1.3"),
+        tls_protocols.max_version,
+        "highest TLS version on all ports"
+    ),
+    key!(
+        "quorate.tls.cipherSuites",
+        AfterRestart,
+        List(Text),
+        tls_protocols.cipher_suites,
+        "if set, the allowed TLS 1.2 cipher suites, by IANA name; unsupported ones are skipped"
+    ),
+    key!(
+        "quorate.tls.selfSignedYears",
+        AfterRestart,
+        count(1..=100),
+        self_signed_years,
+        "validity of a generated self-signed certificate"
+    ),
+    key!(
         "quorate.access.enabled",
         AfterRestart,
         Switch,
@@ -171,8 +285,14 @@ key!(
         access.certificates,
         "maps common names of client certificates to roles, such as proxy-*=writer, datanode-*=node, ops=operator; the first match applies. To restrict a role to etcd key prefixes, list them after it: milvus=writer by-dev/ health"
     ),
-    key!("quorate.access.certificateUsers", AfterRestart, Switch, access.certificate_users, "while etcd's authentication is enabled, the common name of a client certificate without a role is a user name"),
-key!(
+    key!(
+        "quorate.access.certificateUsers",
+        AfterRestart,
+        Switch,
+        access.certificate_users,
+        "while etcd's authentication is enabled, the common name of a client certificate without a role is a user name"
+    ),
+    key!(
         "quorate.access.operatorToken",
         AfterRestart,
         Maybe(Path),

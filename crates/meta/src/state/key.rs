@@ -56,7 +56,7 @@ pub mod table {
     /// The one [`crate::pb::BackupRow`].
     pub const BACKUP: u8 = 33;
     /// Tables of the store behind etcd's API, which names them itself: cold.
-    pub const ETCD: RangeInclusive<u8> = 200..=208;
+    pub const ETCD: RangeInclusive<u8> = 200..=209;
 }
 
 /// The name of a table, by the first byte of its keys; `None` for [`table::ETCD`].
@@ -362,7 +362,7 @@ mod tests {
                 channel("c"),
                 build(7),
                 vec![199, 255],
-                vec![209],
+                vec![210],
                 vec![255],
             ] {
                 assert_eq!(holds(&key), 1, "{key:?}");

@@ -14,6 +14,7 @@
 
 mod attempt;
 mod calling;
+mod login;
 mod targets;
 #[cfg(test)]
 mod tests;
@@ -40,6 +41,8 @@ use crate::tls::TlsError;
 use crate::token::BearerToken;
 pub(crate) use attempt::is_connect_error;
 use calling::Calling;
+use login::UserToken;
+pub use login::{Login, needs_login};
 use targets::ClientTargets;
 
 /// How a [`Client`] behaves.
@@ -57,6 +60,8 @@ pub struct ClientOptions {
     pub channel: ChannelOptions,
     /// Says who calls, beside the certificate that `channel` may show; sent with every call.
     pub token: Option<BearerToken>,
+    /// One of etcd's users to log in as, instead of `token`.
+    pub login: Option<Login>,
     /// Whether stale answers will do for calls that only read. Without it all answers are linearizable.
     pub stale_reads: Option<StaleReads>,
 }
@@ -79,6 +84,7 @@ impl Default for ClientOptions {
             backoff_max: Duration::from_millis(500),
             channel: ChannelOptions::default(),
             token: None,
+            login: None,
             stale_reads: None,
         }
     }
@@ -231,6 +237,7 @@ pub struct RedirectInterceptor {
     accepts_stale: bool,
     timeout: Duration,
     token: Option<MetadataValue<Ascii>>,
+    user_token: Option<UserToken>,
     /// The cluster that the request is meant for, once it is known.
     cluster: Option<MetadataValue<Ascii>>,
     /// Set by a request that does more than read.
@@ -265,6 +272,9 @@ impl tonic::service::Interceptor for RedirectInterceptor {
         if let Some(token) = &self.token {
             let metadata = request.metadata_mut();
             metadata.insert(headers::AUTHORIZATION, token.clone());
+        }
+        if let Some(token) = &self.user_token {
+            token.add_to(request.metadata_mut());
         }
         Ok(request)
     }
@@ -424,7 +434,9 @@ impl Client {
                 channel
             }
         };
+        let user_token = self.user_token(&channel, options.attempt_timeout).await;
         let interceptor = RedirectInterceptor {
+            user_token: user_token.map_err(ClientError::Refused)?,
             redirect: false,
             accepts_stale: false,
             timeout: options.attempt_timeout,
@@ -433,6 +445,24 @@ impl Client {
             writes: Arc::default(),
         };
         Ok(InterceptedService::new(channel, interceptor))
+    }
+
+    /// The token of this client's user, if it has one. It may have to log in through `channel`.
+    async fn user_token(
+        &self,
+        channel: &Channel,
+        within: Duration,
+    ) -> Result<Option<UserToken>, Status> {
+        match self.login() {
+            // Boxed, because the future of every request contains this one.
+            Some(login) => Box::pin(login.token(channel, within)).await,
+            None => Ok(None),
+        }
+    }
+
+    /// The user that this client logs in as.
+    pub fn login(&self) -> Option<&Login> {
+        self.shared.options.login.as_ref()
     }
 
     /// The token for the replica at `address`, if this client has one.

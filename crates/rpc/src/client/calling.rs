@@ -24,6 +24,9 @@ const ATTEMPT_MIN: Duration = Duration::from_millis(1);
 /// Answers that can't be read before a call is given up: the next one will be no shorter.
 const UNREADABLE_MAX: u32 = 2;
 
+/// Rejected tokens before a call is given up. A change of users can outdate a token that was just issued.
+const LOGINS_MAX: u32 = 2;
+
 /// A call in progress.
 pub(super) struct Calling<'a> {
     client: &'a Client,
@@ -33,6 +36,7 @@ pub(super) struct Calling<'a> {
     turn: TargetSearch,
     attempts: u32,
     unreadable: u32,
+    logins: u32,
     /// An attempt was sent and may have been applied.
     unknown: bool,
     /// Whether a request did more than read. If none did, the call had no effect.
@@ -85,6 +89,7 @@ impl<'a> Calling<'a> {
             turn: TargetSearch::new(options.backoff_initial, options.backoff_max),
             attempts: 0,
             unreadable: 0,
+            logins: 0,
             unknown: false,
             writes: Arc::default(),
             first_failure: None,
@@ -128,7 +133,8 @@ impl<'a> Calling<'a> {
         client.targets().count_attempt(self.attempts, target.named);
 
         let token = client.token_for(&target.address).await;
-        let interceptor = RedirectInterceptor {
+        let mut interceptor = RedirectInterceptor {
+            user_token: None,
             redirect: self.turn.follows_redirects(),
             cluster: client.targets().cluster(),
             accepts_stale: client.accepts_stale(self.started),
@@ -148,7 +154,11 @@ impl<'a> Calling<'a> {
         let leader = if let Some(refusal) = client.tls_refusal(address, timeout).await {
             unreached(refusal.to_string())
         } else if Instant::now() < attempt.ends() {
-            Ok(InterceptedService::new(channel, interceptor))
+            let left = attempt.ends().saturating_duration_since(Instant::now());
+            client.user_token(&channel, left).await.map(|token| {
+                interceptor.user_token = token;
+                InterceptedService::new(channel, interceptor)
+            })
         } else if self.attempts > 1 && self.ends <= attempt.ends() {
             // How the attempt before this one ended says more.
             return Ok(None);
@@ -192,6 +202,14 @@ impl<'a> Calling<'a> {
                 && let Some((own, refused)) = own.zip(attempt.token)
                 && own.is_renewed(&refused).await
             {
+                self.last = (address, status);
+                return Ok(());
+            }
+            if let Some(login) = client.login()
+                && self.logins < LOGINS_MAX
+                && login.renews_after(&status, attempt.started).await
+            {
+                self.logins += 1;
                 self.last = (address, status);
                 return Ok(());
             }

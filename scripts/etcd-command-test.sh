@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Tests `quorate etcd` with the reference etcd and etcdctl: etcd-command-test.sh TARGET QUORATE [PART]...
+# Tests `quorate etcd` with the reference etcd and its tools: etcd-command-test.sh TARGET QUORATE [PART]...
 # TARGET is the directory below which etcd is unpacked. The parts are in tests/etcd-command/test.py.
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -12,5 +12,7 @@ install_missing etcd-command-test
 
 etcd=$(scripts/etcd.sh "$1")
 etcdctl=$(scripts/etcd.sh "$1" etcdctl)
+etcdutl=$(scripts/etcd.sh "$1" etcdutl)
 quorate=$(realpath "$2")
-PYTHONPATH=tests/stores exec python3 -B tests/etcd-command/test.py --quorate "$quorate" --etcd "$etcd" --etcdctl "$etcdctl" "${@:3}"
+PYTHONPATH=tests/stores exec python3 -B tests/etcd-command/test.py --quorate "$quorate" --etcd "$etcd" \
+    --etcdctl "$etcdctl" --etcdutl "$etcdutl" "${@:3}"

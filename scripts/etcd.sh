@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Prints the path of the reference etcd or etcdctl: etcd.sh DIRECTORY [etcd|etcdctl]
+# Prints the path of the reference etcd or one of its tools: etcd.sh DIRECTORY [etcd|etcdctl|etcdutl]
 #
 # A program of the pinned version in PATH is used as it is. Otherwise Debian 13's packages, which also run on Debian 12,
 # are unpacked below DIRECTORY. Nothing is installed, so no service starts.

@@ -242,6 +242,72 @@ members() {
     ctl defrag | alike | sort
 }
 
+# Only requests that change no member: tests/etcd-command has the others.
+member_errors() {
+    local listed ETCDCTL_ENDPOINTS=${ETCDCTL_ENDPOINTS%%,*}
+    export ETCDCTL_ENDPOINTS
+    # etcd rejects every change until a member has been connected to the others for 5 s.
+    is_settled() { [[ $("$ETCDCTL" member remove 1234 2>&1) == *"member not found"* ]]; }
+    until_true "members can be changed" is_settled
+    listed=$("$ETCDCTL" member list | sed -n 1p)
+    ctl member add again --peer-urls="$(cut -d, -f4 <<<"$listed" | tr -d ' ')"
+    ctl member promote "${listed%%,*}" | sed 's/^\(. etcdctl member promote\) .*/\1 ID/'
+    ctl member promote 1234
+    ctl member remove 1234
+    ctl member update 1234 --peer-urls=http://127.0.0.1:1
+}
+
+users() {
+    local root=--user=root:secret app=--user=app:one
+    ctl auth status
+    ctl auth enable
+    ctl user add root:secret
+    ctl auth enable
+    ctl user grant-role root root
+    ctl user add app:one
+    ctl user add app:again
+    ctl user add nobody --no-password
+    ctl user grant-role app app
+    ctl role add app
+    ctl role add app
+    ctl role grant-permission app --prefix readwrite app/
+    ctl role grant-permission app read a c
+    ctl role grant-permission app --from-key write z
+    ctl user grant-role app app
+    ctl user list
+    ctl user get app --detail
+    ctl role list
+    ctl auth enable
+    until_true "all members have enabled authentication" all_need_user
+    ctl put app/key 1
+    ctl --user=app:wrong get app/key
+    ctl "$app" put app/key 1
+    ctl "$app" get app/key
+    ctl "$app" put b 1
+    ctl "$app" get t
+    ctl "$app" user list
+    ctl "$root" user delete root
+    ctl "$root" role revoke-permission app z --from-key
+    ctl "$root" role revoke-permission app none
+    ctl "$root" role get app
+    ctl "$root" user passwd app --interactive=false <<<two
+    ctl "$app" get app/key
+    ctl --user=app:two get app/key
+    ctl "$root" user revoke-role app app
+    ctl --user=app:two get app/key
+    ctl "$root" auth status
+    ctl "$root" auth disable
+    for user in app nobody root app; do ctl user delete "$user"; done
+    ctl role delete app
+}
+
+all_need_user() {
+    local endpoint
+    for endpoint in ${ETCDCTL_ENDPOINTS//,/ }; do
+        ! ETCDCTL_ENDPOINTS=$endpoint "$ETCDCTL" get a || return 1
+    done
+}
+
 have_one_hash() { [ "$("$ETCDCTL" endpoint hashkv | cut -d' ' -f2 | sort -u | wc -l)" = 1 ]; }
 
 # session NAME ENDPOINTS: runs all parts against one store. Call it in a subshell.
@@ -254,7 +320,7 @@ session() {
     until_true "$1 takes writes" "$ETCDCTL" del x
     {
         trap 'kill "${STARTED[@]}" 2>/dev/null || true' EXIT
-        for part in keys txns watches leases locks elections services members; do
+        for part in keys txns watches leases locks elections services members member_errors users; do
             printf '\n== %s\n' "$part"
             "$part"
         done

@@ -1,6 +1,7 @@
 """A static cluster that starts from etcd's flags, and certificates from openssl for it."""
 import json
 import os
+from pathlib import Path
 
 from commands import output
 from stores import ETCD, PEER, Store, own_hosts
@@ -26,10 +27,10 @@ class Certificates:
         new_key = ["-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-keyout", key]
         output("openssl", "req", "-x509", *new_key, "-subj", f"/CN={common_name}", "-out", certificate, *options)
 
-    def issue(self, name, common_name, hosts=()):
+    def issue(self, name, common_name, hosts=(), dns_names=()):
         extensions = ["basicConstraints=CA:FALSE", "extendedKeyUsage=clientAuth" + (",serverAuth" if hosts else "")]
-        if hosts:
-            extensions.append("subjectAltName=" + ",".join(f"IP:{host}" for host in hosts))
+        if names := [f"IP:{host}" for host in hosts] + [f"DNS:{each}" for each in dns_names]:
+            extensions.append("subjectAltName=" + ",".join(names))
         options = [word for extension in extensions for word in ("-addext", extension)]
         self.create(name, common_name, "-CA", self.ca, "-CAkey", self.ca_key, *options)
 
@@ -37,19 +38,33 @@ class Certificates:
         # etcd also compares a peer's source address with its certificate.
         self.issue(f"peer-{host}", common_name, [host, "127.0.0.1"])
 
+    def revoke(self, name):
+        """Returns a revocation list with this certificate."""
+        index, config, revoked = (Path(self.directory, file) for file in ("index.txt", "ca.cnf", "revoked.crl"))
+        index.touch()
+        config.write_text(f"[ca]\ndefault_ca = own\n[own]\ndatabase = {index}\ndefault_md = sha256\n")
+        ca = ["openssl", "ca", "-config", str(config), "-cert", self.ca, "-keyfile", self.ca_key]
+        output(*ca, "-revoke", self.of(name)[0])
+        output(*ca, "-gencrl", "-crldays", "1", "-out", str(revoked))
+        return revoked
+
+    def etcdctl_options(self, name):
+        certificate, key = self.of(name)
+        return [f"--cacert={self.ca}", f"--cert={certificate}", f"--key={key}"]
+
 
 class Cluster(Store):
     """Each member has a second client URL, in place of the one on 127.0.0.1 in etcd's clustering guide."""
 
     name = "member"
 
-    def __init__(self, programs, directory, size=3, certificates=None, program=None):
+    def __init__(self, programs, directory, certificates=None):
         self.programs = programs
-        addresses = own_hosts(2 * size)
-        hosts = addresses[:size]
-        self.second_host = dict(zip(hosts, addresses[size:]))
+        addresses = own_hosts(6)
+        hosts = addresses[:3]
+        self.second_host = dict(zip(hosts, addresses[3:]))
         self.names = {host: f"infra{number}" for number, host in enumerate(hosts)}
-        super().__init__(program or programs.symlink, directory, hosts, certificates, CLIENT)
+        super().__init__(programs.symlink, directory, hosts, certificates, CLIENT)
 
     def arguments(self, host, data_dir):
         flags = {

@@ -4,11 +4,18 @@ import os
 import time
 
 from clusters import static_cluster, tls_cluster, wrong_password
-from etcd_data import etcd_data
+from etcd_data import larger_cluster, own_directory, restored, unclean_stop
 from flags import flags
+from listeners import auto_tls, cipher_suites, client_certificates, mixed_urls
+from membership import membership
 from outcome import run
+from readiness import readiness
+from swap import swap
 
-PARTS = {part.__name__: part for part in (flags, static_cluster, tls_cluster, etcd_data, wrong_password)}
+STARTING = (flags, static_cluster, tls_cluster, wrong_password, membership, readiness)
+LISTENING = (auto_tls, client_certificates, cipher_suites, mixed_urls)
+SWAPPING = (own_directory, restored, unclean_stop, larger_cluster, swap)
+PARTS = {part.__name__: part for part in (*STARTING, *LISTENING, *SWAPPING)}
 
 
 def test(programs, directory):
@@ -25,7 +32,7 @@ def test(programs, directory):
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
-    for program in ("--quorate", "--etcd", "--etcdctl"):
+    for program in ("--quorate", "--etcd", "--etcdctl", "--etcdutl"):
         parser.add_argument(program, required=True)
     parser.add_argument("parts", nargs="*", help=f"any of {', '.join(PARTS)}; all by default")
     programs = parser.parse_args()

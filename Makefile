@@ -46,7 +46,7 @@ DURATION ?= 10m
 FIGURES ?= $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/quorate/cost.json
 
 .DEFAULT_GOAL := help
-.PHONY: help setup build quorate replica lab program programs demo demo-selftest up soak sim dist dist-test test test-slow test-ci test-all lint-replica lint-fuzz docs test-store cluster-test alerts-test browser-test test-faults faults-setup jepsen jepsen-smoke jepsen-selftest jepsen-compare jepsen-calm jepsen-stalled jepsen-distance fuzz http2-test jepsen-setup etcd-diff etcd-selftest etcd-replay etcdctl-test etcd-clients-test kubernetes-test milvus-test check-wire descriptors bench-api bench-backup bench-capacity bench-compaction bench-cost bench-etcd bench-milvus bench-scale bench-sidecar bench-store fmt lint clean-data datacoord-replay milvus milvus-demo deployments-test etcd-command-test
+.PHONY: help setup build quorate replica lab program programs demo demo-selftest up soak sim dist dist-test test test-slow test-ci test-all lint-replica lint-fuzz docs test-store cluster-test alerts-test browser-test test-faults faults-setup jepsen jepsen-smoke jepsen-selftest jepsen-compare jepsen-calm jepsen-stalled jepsen-distance fuzz http2-test jepsen-setup etcd-diff etcd-selftest etcd-replay etcdctl-test etcd-clients-test kubernetes-test milvus-test check-wire descriptors bench-api bench-backup bench-capacity bench-compaction bench-cost bench-etcd bench-milvus bench-scale bench-sidecar bench-store fmt lint clean-data datacoord-replay milvus milvus-demo deployments-test etcd-command-test kubeadm-join-test
 
 help: ## list the targets
 	@echo "make TARGET, where TARGET is one of"
@@ -127,7 +127,7 @@ test-ci: ## after make test, the rest of CI: short runs of the simulation, Jepse
 
 test-all: ## the release gate: CI, the slow tests, and on the optimized build real Milvus, Kubernetes, Prometheus, a browser and the package; as root
 	@scripts/steps.sh test $(CI_STEPS) test-slow demo-selftest http2-test "fuzz MINUTES=1" jepsen-stalled \
-		$(foreach step,etcd-clients-test alerts-test browser-test milvus-demo deployments-test,"$(step) PROFILE=release") \
+		$(foreach step,etcd-clients-test alerts-test browser-test milvus-demo deployments-test kubeadm-join-test,"$(step) PROFILE=release") \
 		"milvus-test MINUTES=1 SILENCE=20 PROFILE=release" "kubernetes-test ROUNDS=1 PROFILE=release" \
 		"sim FROM=11 SEEDS=40 PROFILE=release" dist-test
 
@@ -140,11 +140,15 @@ cluster-test: program ## test what cluster/ ships: units, TLS, rolling restart, 
 deployments-test: program ## run the compose files and the chart of cluster/ with real Milvus and MinIO in network namespaces; as root: ONLY=…
 	@scripts/deployments-test.sh $(TARGET) $(QUORATE) $(if $(ONLY),--only $(ONLY))
 
-etcd-command-test: program ## start replicas from etcd's flags, and check every flag of etcd --help
-	@scripts/etcd-command-test.sh $(TARGET) $(QUORATE)
+kubeadm-join-test: program ## swap kubeadm's local etcd for Quorate, and add two members with the real kubeadm; as root
+	@scripts/kubeadm-join-test.sh $(TARGET) $(QUORATE)
 
-alerts-test: programs ## test the alerts and the dashboard in cluster/ with a real Prometheus
+etcd-command-test: program ## start replicas from etcd's flags, change members, and swap a real etcd for Quorate and back: ONLY="swap membership"
+	@scripts/etcd-command-test.sh $(TARGET) $(QUORATE) $(ONLY)
+
+alerts-test: programs ## with a real Prometheus, test the alerts and the dashboard in cluster/, and that faults fire etcd's usual alerts
 	@scripts/alerts-test.sh $(TARGET) $(QUORATE)
+	@scripts/etcd-alerts-test.sh $(TARGET) $(QUORATE)
 
 browser-test: program ## use the console in a real browser while the leader is killed, and check that cross-origin pages cannot change anything; PICTURES=1 saves screenshots in docs/console
 	@PICTURES=$(PICTURES) scripts/browser-test.sh $(QUORATE) $(TARGET)
@@ -242,8 +246,8 @@ bench-milvus: lab ## measure how long Milvus with 200,000 segments waits for its
 bench-scale: lab ## fill three replicas with a million segments, and measure memory, restart and snapshot: SEGMENTS=10000,100000
 	@$(LAB) bench scale $(if $(SEGMENTS),--segments $(SEGMENTS))
 
-bench-etcd: lab ## benchmark the etcd API, alternating with etcd; KEYS=1000000 measures memory, restart and snapshot with that many keys; DELETIONS=1 latency during a large deletion; CHURN=40 memory over that many minutes; SEGMENTS=800000 Milvus's startup listing, and the doctor
-	@etcd=$$(scripts/etcd.sh $(TARGET)) && $(LAB) bench etcd --etcd "$$etcd" $(if $(KEYS),--keys $(KEYS)) $(if $(DELETIONS),--deletions) $(if $(CHURN),--churn $(CHURN)) $(if $(SEGMENTS),--segments $(SEGMENTS))
+bench-etcd: lab ## benchmark the etcd API, alternating with etcd; KEYS=1000000 measures memory, restart and snapshot with that many keys; AUTH=1 the cost of authentication; DELETIONS=1 latency during a large deletion; CHURN=40 memory over that many minutes; SEGMENTS=800000 Milvus's startup listing, and the doctor
+	@etcd=$$(scripts/etcd.sh $(TARGET)) && $(LAB) bench etcd --etcd "$$etcd" $(if $(KEYS),--keys $(KEYS)) $(if $(AUTH),--auth) $(if $(DELETIONS),--deletions) $(if $(CHURN),--churn $(CHURN)) $(if $(SEGMENTS),--segments $(SEGMENTS))
 
 bench-sidecar: lab ## measure the sidecar's latency and memory, and count its resets under load: OPTIONS="--seconds 600 --round-trip 200"
 	@$(LAB) bench sidecar $(OPTIONS)

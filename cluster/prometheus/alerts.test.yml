@@ -162,3 +162,19 @@ tests:
         exp_samples:
           - {labels: '{alertname="QuorateRequestsFail", method="KV/Txn"}', value: 1}
           - {labels: '{alertname="QuorateEtcdRequestsSlow", method="KV/Range"}', value: 1}
+
+  - name: A quota is nearly full, and then full
+    interval: 1m
+    input_series:
+      - {series: 'quorate_has_leader{instance="a"}', values: '1x20'}
+      - {series: 'quorate_alarm{instance="a", alarm="quota-low"}', values: '1x9 0x10'}
+      - {series: 'quorate_alarm{instance="a", alarm="quota-full"}', values: '0x9 1x10'}
+    promql_expr_test:
+      - expr: count by (alertname, alarm) (ALERTS{alertstate="firing"})
+        eval_time: 8m
+        exp_samples:
+          - {labels: '{alertname="QuorateAlarm", alarm="quota-low"}', value: 1}
+      - expr: count by (alertname, alarm) (ALERTS{alertstate="firing"})
+        eval_time: 18m
+        exp_samples:
+          - {labels: '{alertname="QuorateAlarm", alarm="quota-full"}', value: 1}

@@ -30,6 +30,8 @@ use guesses::Guesses;
 /// The longest password: bcrypt ignores what follows.
 pub const PASSWORD_BYTES_MAX: usize = 72;
 
+/// A login counts as wrong while it is checked, so fewer must run at once than [`Guesses`] allows in a row.
+const HASHING_THREADS_MAX: usize = guesses::BURST as usize - 2;
 /// How long a password waits for a thread.
 const HASH_WAIT: Duration = Duration::from_secs(30);
 
@@ -58,7 +60,7 @@ impl Default for Logins {
     fn default() -> Self {
         let cpus = std::thread::available_parallelism().map_or(1, usize::from);
         Self {
-            hashing: Arc::new(Semaphore::new(cpus.div_ceil(2))),
+            hashing: Arc::new(Semaphore::new(cpus.div_ceil(2).min(HASHING_THREADS_MAX))),
             guesses: Mutex::default(),
             used: Mutex::default(),
         }
@@ -221,6 +223,12 @@ impl EtcdServer {
             })
             .await?;
         if !is_right {
+            // The rate limit bounds these lines.
+            tracing::warn!(
+                user = name,
+                client = client.map(tracing::field::display),
+                "rejected a wrong password"
+            );
             return Err(EtcdRefusal::AuthFailed.into());
         }
         guesses.lock().give_back(client, name);

@@ -18,6 +18,9 @@ use crate::server::{EtcdServer, Scope};
 /// A quota counts as full for this long after it has rejected a write.
 const REJECTION_MEMORY: Duration = Duration::from_secs(60);
 
+const MANUAL: &str =
+    "an operator has activated NOSPACE, so puts are rejected; run `etcdctl alarm disarm`";
+
 /// The messages of the alarms about quotas.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct QuotaAlarms {
@@ -45,11 +48,34 @@ fn describe(quota: &Quota) -> String {
     )
 }
 
-impl Scope {
-    pub(crate) fn has_rejected_lately(&self) -> bool {
-        self.quota_rejected
-            .lock()
-            .is_some_and(|at| at.elapsed() < REJECTION_MEMORY)
+/// Describes these quotas and the remedy; `None` if there are none.
+fn advise(quotas: &[&Quota]) -> Option<String> {
+    let described: Vec<String> = quotas.iter().copied().map(describe).collect();
+    (!quotas.is_empty()).then(|| {
+        format!(
+            "{}; delete keys and compact (see `quorate keys`), or raise quorate.etcd.quotas \
+             (--quota-backend-bytes)",
+            described.join(", ")
+        )
+    })
+}
+
+/// When quotas last rejected a write.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct QuotaRejections {
+    by_all_keys: Option<Instant>,
+    by_prefix: Option<Instant>,
+}
+
+impl QuotaRejections {
+    /// Whether this quota may have rejected a write lately. A rejection does not name its prefix.
+    pub(crate) fn is_recent(self, quota: &Quota) -> bool {
+        let at = if quota.prefix.is_empty() {
+            self.by_all_keys
+        } else {
+            self.by_prefix
+        };
+        at.is_some_and(|at| at.elapsed() < REJECTION_MEMORY)
     }
 }
 
@@ -77,8 +103,10 @@ impl EtcdServer {
         )) = answer
         {
             let alarm = self.head()?.no_space();
-            if alarm != NoSpace::Manual {
-                *scope.quota_rejected.lock() = Some(Instant::now());
+            if refusal == EtcdRefusal::QuotaExceeded {
+                scope.quota_rejected.lock().by_prefix = Some(Instant::now());
+            } else if alarm != NoSpace::Manual {
+                scope.quota_rejected.lock().by_all_keys = Some(Instant::now());
             }
             if refusal == EtcdRefusal::NoSpace
                 && alarm == NoSpace::None
@@ -105,7 +133,7 @@ impl EtcdServer {
         }));
         decode_answer(scope.propose(command, true).await?)?;
         if no_space == NoSpace::None {
-            *scope.quota_rejected.lock() = None;
+            scope.quota_rejected.lock().by_all_keys = None;
         }
         Ok(())
     }
@@ -116,46 +144,26 @@ impl EtcdServer {
         let (Ok(scope), Ok(head), Ok(quotas)) = (self.scope(), self.head(), self.quotas()) else {
             return QuotaAlarms::default();
         };
-        let mut listed: Vec<&Quota> = quotas
+        let rejections = *scope.quota_rejected.lock();
+        let tightest_prefix = quotas
             .iter()
-            .filter(|quota| is_nearly_full(quota))
-            .collect();
-        let is_full = scope.has_rejected_lately()
-            || head.no_space() == NoSpace::Quota
-            || listed
-                .iter()
-                .any(|quota| quota.used_bytes >= quota.limit_bytes);
-        if is_full && listed.is_empty() {
-            listed.extend(
-                quotas
-                    .iter()
-                    .min_by_key(|quota| quota.limit_bytes.saturating_sub(quota.used_bytes)),
-            );
-        }
-        let text = (!listed.is_empty()).then(|| {
-            let listed: Vec<String> = listed.into_iter().map(describe).collect();
-            format!(
-                "{}; delete keys and compact (see `quorate keys`), or raise quorate.etcd.quotas",
-                listed.join(", ")
-            )
-        });
-        match head.no_space() {
-            NoSpace::Manual => QuotaAlarms {
-                full: Some(
-                    "an operator has activated NOSPACE, so puts are rejected; run `etcdctl alarm \
-                     disarm`"
-                        .into(),
-                ),
-                low: text,
-            },
-            _ if is_full => QuotaAlarms {
-                full: text.map(|text| format!("writes were rejected: {text}")),
-                low: None,
-            },
-            _ => QuotaAlarms {
-                full: None,
-                low: text,
-            },
+            .filter(|quota| !quota.prefix.is_empty())
+            .min_by_key(|quota| quota.limit_bytes.saturating_sub(quota.used_bytes));
+        let is_full = |quota: &Quota| {
+            let is_of_all = quota.prefix.is_empty();
+            quota.used_bytes >= quota.limit_bytes
+                || (is_of_all && head.no_space() == NoSpace::Quota)
+                || (rejections.is_recent(quota) && (is_of_all || Some(quota) == tightest_prefix))
+        };
+        let (full, mut low): (Vec<_>, Vec<_>) = quotas.iter().partition(|quota| is_full(quota));
+        low.retain(|quota| is_nearly_full(quota));
+        let full = match head.no_space() {
+            NoSpace::Manual => Some(MANUAL.to_owned()),
+            _ => advise(&full).map(|text| format!("writes are rejected: {text}")),
+        };
+        QuotaAlarms {
+            full,
+            low: advise(&low),
         }
     }
 }

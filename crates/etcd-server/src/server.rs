@@ -25,6 +25,7 @@ use crate::history::HistorySignals;
 use crate::inspect::UsageCounts;
 use crate::loops;
 use crate::queue::Queues;
+use crate::quotas::QuotaRejections;
 use crate::settings::EtcdSettings;
 
 /// Most ranges that are read at a time. Each read occupies a thread, and holds its whole answer in memory.
@@ -54,8 +55,8 @@ pub(crate) struct Scope {
     pub(crate) leases: Lessor,
     /// Connects the loop that deletes history with the requests that wait for it.
     pub(crate) history: HistorySignals,
-    /// When a quota last rejected a write.
-    pub(crate) quota_rejected: Mutex<Option<Instant>>,
+    /// When quotas last rejected a write.
+    pub(crate) quota_rejected: Mutex<QuotaRejections>,
 }
 
 impl Scope {

@@ -19,7 +19,7 @@ pub use milvus::OnMilvus;
 pub use route::Route;
 pub(crate) use route::{Found, find};
 
-use table::{CALLS, MISSING, PAGES, UNKNOWN, UNKNOWN_PAGE};
+use table::{CALLS, METRICS_PAGE, MISSING, PAGES, UNKNOWN, UNKNOWN_PAGE};
 
 /// How long a call may take when neither its caller nor its row says.
 pub(crate) const USUAL_TIMEOUT: Duration = Duration::from_secs(30);
@@ -131,6 +131,7 @@ impl Call {
         match BY_PATH.get(path).copied() {
             Some(call) => call,
             None if is_missing(path) => &MISSING,
+            None if path == METRICS_PAGE.path => &METRICS_PAGE,
             // A single check of etcd's, such as `/readyz/non_learner`.
             None if let Some((page @ ("/readyz" | "/livez"), _)) = path.rsplit_once('/') => {
                 Self::to(page)
@@ -309,7 +310,8 @@ mod tests {
         assert!(may(Node, save) && !may(Writer, save));
         // Methods that Milvus has and Quorate lacks are answered: they are not implemented.
         assert!(may(Writer, "/milvus.proto.data.DataCoord/ImportV2"));
-        assert!(may(Reader, "/etcdserverpb.Auth/UserAdd"));
+        let add_user = "/etcdserverpb.Auth/UserAdd";
+        assert!(may(Operator, add_user) && !may(Writer, add_user));
         let compact = "/etcdserverpb.KV/Compact";
         assert!(may(Writer, compact) && !may(Reader, compact));
         for unknown in [
@@ -340,7 +342,6 @@ mod tests {
             "/etcdserverpb.KV/Txn",
             "/etcdserverpb.Watch/Watch",
             "/etcdserverpb.Lease/LeaseRevoke",
-            "/etcdserverpb.Auth/UserAdd",
             "/v3lockpb.Lock/Lock",
             "/v3electionpb.Election/Observe",
             "/quorate.admin.v1.Admin/WhoAmI",
@@ -348,6 +349,7 @@ mod tests {
             assert!(keeps(path), "{path}");
         }
         for path in [
+            "/etcdserverpb.Auth/UserAdd",
             "/etcdserverpb.Lease/LeaseLeases",
             "/etcdserverpb.Maintenance/HashKV",
             "/etcdserverpb.Maintenance/Snapshot",
@@ -421,7 +423,7 @@ mod tests {
             "/quorate.collection.v1.Collections/CreateCollection",
             "/etcdserverpb.KV/Txn",
             "/etcdserverpb.Lease/LeaseTimeToLive",
-            "/etcdserverpb.Maintenance/MoveLeader",
+            "/etcdserverpb.Cluster/MemberAdd",
             "/v3lockpb.Lock/Unlock",
         ] {
             assert!(Call::to(path).needs_leader(), "{path}");
@@ -435,6 +437,7 @@ mod tests {
             "/quorate.peer.v1.Peer/Call",
             "/quorate.handoff.v1.Handoff/Watch",
             "/etcdserverpb.KV/Range",
+            "/etcdserverpb.Maintenance/MoveLeader",
             "/etcdserverpb.Watch/Watch",
             "/v3lockpb.Lock/Lock",
             "/grpc.health.v1.Health/Check",

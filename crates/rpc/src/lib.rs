@@ -43,6 +43,7 @@ mod streams;
 mod testing;
 pub mod tls;
 pub mod token;
+pub mod traffic;
 pub mod unimplemented;
 
 pub use access::Role;

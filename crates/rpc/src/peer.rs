@@ -31,6 +31,7 @@ use crate::proto::quorate::peer::{
     peer_client::PeerClient, snapshot_part::Part,
 };
 pub use crate::proto::quorate::peer::{PeerCall, Route};
+use crate::traffic::Traffic;
 
 /// Resolves to the responses of an append stream, once the other replica has accepted it.
 pub type Opening = BoxFuture<'static, Result<BoxStream<'static, Result<Bytes, Status>>, Status>>;
@@ -284,6 +285,11 @@ impl PeerLink {
         timeout: Duration,
     ) -> Opening {
         let route = self.0.route.clone();
+        let traffic = Traffic::of_peer(route.to);
+        let sent = traffic.clone();
+        let bodies = bodies
+            .inspect(move |body| sent.count_sent(body.len()))
+            .boxed();
         let requests = Appends { route, bodies };
         async move {
             let answers = in_time(timeout, client.append(requests))
@@ -291,6 +297,7 @@ impl PeerLink {
                 .into_inner();
             Ok(answers
                 .map(|answer| answer.map(|answer| answer.body))
+                .inspect(move |body| traffic.count_received(body.as_ref().map_or(0, Bytes::len)))
                 .boxed())
         }
         .boxed()
@@ -324,6 +331,10 @@ impl PeerLink {
             vote,
             meta,
         });
+        let traffic = Traffic::of_peer(self.0.route.to);
+        let chunks = chunks
+            .inspect(move |chunk| traffic.count_sent(chunk.len()))
+            .boxed();
         let parts = Parts {
             header: Some(header),
             chunks,

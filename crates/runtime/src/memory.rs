@@ -24,6 +24,11 @@ pub fn resident_bytes() -> Option<u64> {
     bytes_in("/proc/self/status", "VmRSS:")
 }
 
+/// The virtual memory size of this process.
+pub fn virtual_bytes() -> Option<u64> {
+    bytes_in("/proc/self/status", "VmSize:")
+}
+
 /// The machine's memory, or the container's limit if that is lower.
 pub fn total_bytes() -> Option<u64> {
     let machine = bytes_in("/proc/meminfo", "MemTotal:");

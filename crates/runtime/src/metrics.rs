@@ -32,7 +32,9 @@ use ::metrics::{Key, Level, Metadata, with_recorder};
 
 pub use buckets::{Buckets, COUNTS, JOB_SECONDS, MILLISECONDS, SECONDS};
 pub use declared::{Declared, Kind, Label, Metric, Publisher};
-pub use metrics::{Histogram as HistogramSeries, SharedString, with_local_recorder};
+pub use metrics::{
+    Counter as CounterSeries, Histogram as HistogramSeries, SharedString, with_local_recorder,
+};
 
 static METADATA: Metadata<'static> =
     Metadata::new(module_path!(), Level::INFO, Some(module_path!()));

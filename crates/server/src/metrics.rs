@@ -174,6 +174,7 @@ pub(crate) fn declared() -> impl Iterator<Item = &'static Declared> {
         etcd::METRICS,
         process::METRICS,
         quorate_replica::METRICS,
+        quorate_rpc::traffic::METRICS,
         quorate_runtime::tasks::METRICS,
         quorate_runtime::stderr::METRICS,
         quorate_raft_store::METRICS,

@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// The number of wrong passwords in a row that are not limited.
-const BURST: u32 = 10;
+pub(super) const BURST: u32 = 10;
 
 /// After those, one attempt is allowed per interval.
 const INTERVAL: Duration = Duration::from_secs(1);

@@ -46,6 +46,17 @@ pub struct StoppedMember {
     /// The members of its cluster.
     pub members: Vec<EtcdMember>,
     wal: Option<Summary>,
+    has_stopped_cleanly: bool,
+}
+
+/// Whether etcd has closed its WAL, which deletes the preallocated `.tmp` file, and then committed its database.
+fn has_stopped_cleanly(database: &Path, wal: &Path) -> io::Result<bool> {
+    for entry in std::fs::read_dir(wal)? {
+        if entry?.path().extension().is_some_and(|it| it == "tmp") {
+            return Ok(false);
+        }
+    }
+    Ok(database.metadata()?.modified()? >= wal.metadata()?.modified()?)
 }
 
 impl StoppedMember {
@@ -65,23 +76,28 @@ impl StoppedMember {
             Err(TryLockError::WouldBlock) => return Err(MemberError::Running),
             Err(TryLockError::Error(error)) => return Err(error.into()),
         }
+        let has_stopped_cleanly = has_stopped_cleanly(database, wal).unwrap_or(false);
         let database = EtcdDatabase::open(file)?;
         let wal = wal::summarize(wal, database.applied_index()?)?;
         Ok(Self {
             members: database.members()?,
             database,
             wal,
+            has_stopped_cleanly,
         })
     }
 
-    /// Checks that the database has all writes of this member's WAL.
+    /// Checks that the database has all acknowledged writes of this member's WAL. After a clean stop, the WAL can
+    /// end with writes that were in flight. etcd has not applied them, and so has not acknowledged them.
     ///
     /// # Errors
     /// It has not, or there is no WAL.
     pub fn check_wal(&self) -> Result<(), MemberError> {
         match &self.wal {
             None => Err(MemberError::NoWal),
-            Some(wal) if wal.unapplied > 0 || wal.is_torn => Err(MemberError::BehindWal),
+            Some(wal) if wal.is_torn || (wal.unapplied > 0 && !self.has_stopped_cleanly) => {
+                Err(MemberError::BehindWal)
+            }
             Some(_) => Ok(()),
         }
     }

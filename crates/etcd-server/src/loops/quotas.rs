@@ -57,6 +57,7 @@ async fn apply_settings(server: &EtcdServer, scope: &Scope) -> EtcdResult<()> {
 async fn update_alarm(server: &EtcdServer, scope: &Scope) -> EtcdResult<()> {
     let (head, quotas) = (server.head()?, server.quotas()?);
     let of_all = quotas.iter().find(|quota| quota.prefix.is_empty());
+    let rejections = *scope.quota_rejected.lock();
     match head.no_space() {
         NoSpace::None if of_all.is_some_and(|quota| quota.used_bytes > quota.limit_bytes) => {
             server
@@ -65,7 +66,7 @@ async fn update_alarm(server: &EtcdServer, scope: &Scope) -> EtcdResult<()> {
         }
         NoSpace::Quota
             if of_all
-                .is_none_or(|quota| !is_nearly_full(quota) && !scope.has_rejected_lately()) =>
+                .is_none_or(|quota| !is_nearly_full(quota) && !rejections.is_recent(quota)) =>
         {
             server
                 .set_no_space(NoSpace::None, head.no_space_member)

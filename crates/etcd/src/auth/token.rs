@@ -61,8 +61,10 @@ impl AuthStore {
         let (issued_ms, mac) = rest.split_once('.')?;
         let (user, issued_ms) = (from_hex(name)?, issued_ms.parse().ok()?);
         let mac = blake3::Hash::from_hex(mac).ok()?;
+        // Without a password hash, the key alone would be enough to sign a token.
+        let signer = self.user(&user).filter(|it| !it.password.is_empty())?;
         // Hashes are compared in constant time.
-        (self.mac(self.user(&user)?, issued_ms)? == mac).then(|| VerifiedToken {
+        (self.mac(signer, issued_ms)? == mac).then(|| VerifiedToken {
             user,
             issued_ms,
             mac: mac.into(),

@@ -582,7 +582,7 @@ pub(super) static CALLS: &[Call] = &[
         .within_bounds()
         .local()
         .gateway(&["cluster/member/list"]),
-    // Health checks read the alarms; nobody can set them here.
+    // Health checks read the alarms. The method itself requires an operator to change them.
     reads("/etcdserverpb.Maintenance/Alarm", READER)
         .within_bounds()
         .local()
@@ -592,7 +592,6 @@ pub(super) static CALLS: &[Call] = &[
         .within_bounds()
         .local()
         .gateway(&["maintenance/status"]),
-    // Quorate has nothing to defragment.
     reads("/etcdserverpb.Maintenance/Defragment", READER)
         .local()
         .gateway(&["maintenance/defragment"]),
@@ -602,7 +601,7 @@ pub(super) static CALLS: &[Call] = &[
     reads("/etcdserverpb.Maintenance/HashKV", READER)
         .local()
         .gateway(&["maintenance/hashkv"]),
-    // It has the keys and leases that a reader of all keys can read anyway. The caller may have to wait for a disk.
+    // A reader can read its keys and leases anyway. If it has password hashes, the method requires an operator.
     reads("/etcdserverpb.Maintenance/Snapshot", READER)
         .local()
         .slow_caller()
@@ -754,6 +753,9 @@ pub(super) static PAGES: [Call; 9] = [
 /// A missing method of a service that exists. Callers of any role are told that it is
 /// not implemented, as clients of Milvus and etcd expect.
 pub(super) static MISSING: Call = routine("", ANY_ROLE, UNRELATED).within_bounds().local();
+/// The metrics at the etcd port. As in etcd, they require no user.
+pub(super) static METRICS_PAGE: Call = reads("/metrics", OPERATOR).without_user().local();
+
 /// A path that nobody serves.
 pub(super) static UNKNOWN: Call = routine("", OPERATOR, UNRELATED).local();
 /// The same, asked for by an HTTP method that changes nothing.

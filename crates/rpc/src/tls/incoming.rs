@@ -19,6 +19,7 @@ use super::certificate::{common_name, is_peer};
 use crate::connection_handle::ConnectionHandle;
 use crate::fair_turn::FairTurn;
 use crate::slots::{ConnectionSlot, SlotLease};
+use crate::traffic::Traffic;
 
 /// Who is at the other end of a connection; among the extensions of each of its requests.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -101,6 +102,7 @@ pub struct ServerConnection {
     /// The caller was asked for a certificate.
     was_asked: bool,
     open_port: Option<OpenPort>,
+    traffic: Option<Traffic>,
     /// Another process holds the socket, too.
     is_lent: bool,
     /// See [`follow_move`](Self::follow_move).
@@ -117,6 +119,7 @@ impl ServerConnection {
             stay: SlotLease::new(place),
             was_asked,
             open_port: None,
+            traffic: None,
             is_lent: false,
             has_moved: false,
         }
@@ -127,6 +130,20 @@ impl ServerConnection {
     pub fn at_open_port(mut self, port: OpenPort) -> Self {
         self.open_port = Some(port);
         self
+    }
+
+    /// Counts the bytes of this connection.
+    #[must_use]
+    pub fn counted_in(mut self, traffic: Traffic) -> Self {
+        self.traffic = Some(traffic);
+        self
+    }
+
+    fn count_sent(&self, bytes: usize) -> usize {
+        if let Some(traffic) = &self.traffic {
+            traffic.count_sent(bytes);
+        }
+        bytes
     }
 
     fn tcp(&self) -> &TcpStream {
@@ -239,6 +256,7 @@ impl AsyncRead for ServerConnection {
             begun,
             line,
             stay,
+            traffic,
             ..
         } = self.get_mut();
         if line.poll_hung_up(cx).is_ready() {
@@ -256,6 +274,9 @@ impl AsyncRead for ServerConnection {
         let before = buffer.filled().len();
         ready!(Pin::new(stream).poll_read(cx, buffer))?;
         stay.note_received(&buffer.filled()[before..]);
+        if let Some(traffic) = traffic {
+            traffic.count_received(buffer.filled().len() - before);
+        }
         Poll::Ready(Ok(()))
     }
 }
@@ -267,9 +288,11 @@ impl AsyncWrite for ServerConnection {
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
         self.check()?;
-        let Self { stream, turn, .. } = self.get_mut();
-        ready!(turn.poll_yielded(cx));
-        Pin::new(stream).poll_write(cx, bytes)
+        let this = self.get_mut();
+        ready!(this.turn.poll_yielded(cx));
+        Pin::new(&mut this.stream)
+            .poll_write(cx, bytes)
+            .map_ok(|bytes| this.count_sent(bytes))
     }
 
     fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
@@ -287,9 +310,11 @@ impl AsyncWrite for ServerConnection {
         buffers: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         self.check()?;
-        let Self { stream, turn, .. } = self.get_mut();
-        ready!(turn.poll_yielded(cx));
-        Pin::new(stream).poll_write_vectored(cx, buffers)
+        let this = self.get_mut();
+        ready!(this.turn.poll_yielded(cx));
+        Pin::new(&mut this.stream)
+            .poll_write_vectored(cx, buffers)
+            .map_ok(|bytes| this.count_sent(bytes))
     }
 
     fn is_write_vectored(&self) -> bool {

@@ -80,7 +80,8 @@ impl TlsProtocols {
                 .filter(|name| name.contains("ECDHE"))
                 .collect();
             format!(
-                "none of the cipher suites is supported; add one of {}",
+                "none of the cipher suites {} is supported; add one of {}",
+                self.cipher_suites.join(", "),
                 names.join(", ")
             )
         } else {

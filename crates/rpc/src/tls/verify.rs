@@ -23,12 +23,17 @@ use tokio_rustls::rustls::{
 };
 use x509_parser::extensions::{ExtendedKeyUsage, ParsedExtension};
 use x509_parser::prelude::{CertificateRevocationList, FromDer, X509Certificate, X509Version};
+use x509_parser::public_key::PublicKey;
 
 use super::certificate::{common_name, parse};
 use super::{TlsError, TlsOptions, read_pem};
 
 /// Parts of the library's errors, and what each means for the operator.
-const EXPLANATIONS: [(&str, &str); 9] = [
+const EXPLANATIONS: [(&str, &str); 10] = [
+    (
+        "ShortRsaKey",
+        "has an RSA key below 2048 bits; reissue it with a longer key",
+    ),
     (
         "UnsupportedCertVersion",
         "is X.509 version 1, which is accepted only from a client and only if the trusted CA \
@@ -81,6 +86,12 @@ pub(super) fn explain(error: &str) -> Option<&'static str> {
 #[derive(Debug, thiserror::Error)]
 #[error("the certificate has no allowed name")]
 struct NotAllowed;
+
+const RSA_BYTES_MIN: usize = 2048 / 8;
+
+#[derive(Debug, thiserror::Error)]
+#[error("the RSA key is too short")]
+struct ShortRsaKey;
 
 /// The serial numbers in a revocation list. As in etcd, the file is trusted, whatever its signature and age.
 pub(super) fn revoked_serials(path: &Path) -> Result<Vec<Vec<u8>>, TlsError> {
@@ -203,7 +214,14 @@ impl Trust {
         signed: &DigitallySignedStruct,
         is_tls13: bool,
     ) -> Result<HandshakeSignatureValid, Error> {
-        match parse(der).filter(|leaf| leaf.version() == X509Version::V1) {
+        let leaf = parse(der);
+        let key = leaf
+            .as_ref()
+            .and_then(|leaf| leaf.public_key().parsed().ok());
+        if matches!(key, Some(PublicKey::RSA(key)) if key.modulus.len() < RSA_BYTES_MIN) {
+            return Err(CertificateError::Other(OtherError(Arc::new(ShortRsaKey))).into());
+        }
+        match leaf.filter(|leaf| leaf.version() == X509Version::V1) {
             None if is_tls13 => {
                 crypto::verify_tls13_signature(message, der, signed, &self.algorithms)
             }

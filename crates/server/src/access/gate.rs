@@ -182,7 +182,11 @@ impl Gate {
         headers: &HeaderMap,
     ) -> Option<(Role, KeyBounds, &'static str)> {
         if !self.is_enforced() {
-            return Some((Role::Operator, KeyBounds::all(), "roles off"));
+            let role = match open_ports::of_request(extensions, headers) {
+                Some(_) => Role::Writer,
+                None => Role::Operator,
+            };
+            return Some((role, KeyBounds::all(), "roles off"));
         }
         self.with_known(false, |known| {
             self.access
@@ -209,17 +213,28 @@ impl Gate {
     }
 
     /// The name of the etcd user that sent a request, unless that user is root or the client is no user.
-    pub(crate) fn restricted_user(&self, request: &impl Credentials) -> Option<String> {
+    ///
+    /// Fails if the client's credentials have become invalid since the request was admitted.
+    pub(crate) fn restricted_user(
+        &self,
+        request: &impl Credentials,
+    ) -> Result<Option<String>, Status> {
+        if !self.host.has_etcd_auth() {
+            return Ok(None);
+        }
         let identity = request.with_credentials(|extensions, headers| {
             self.with_known(false, |known| {
                 self.access.identify(known, extensions, headers)
             })
         });
-        match identity.ok()?.by {
+        match identity.map_err(|error| error.to_status(RANGE))?.by {
             Credential::User(name, keys) if !keys.as_ref().is_some_and(KeyBounds::is_all) => {
-                Some(name)
+                Ok(Some(name))
             }
-            _ => None,
+            Credential::Nothing | Credential::Certificate(_, None) => {
+                Err(AccessError::NoUser.to_status(RANGE))
+            }
+            _ => Ok(None),
         }
     }
 
@@ -288,7 +303,7 @@ impl Gate {
         request.with_credentials(|extensions, headers| self.caller_name(extensions, headers))
     }
 
-    /// Whether the client is an operator. Without roles, every client is.
+    /// Whether the client is an operator. Without roles, every client is, except at an open port.
     pub(crate) fn is_operator(&self, request: &impl Credentials) -> bool {
         let held = request.with_credentials(|extensions, headers| self.held(extensions, headers));
         matches!(held, Some((Role::Operator, ..)))

@@ -1,5 +1,5 @@
-//! Authorization on the ports without TLS and roles. Their clients can do what Milvus's components do, whatever
-//! credentials they send, and also while roles are disabled.
+//! Authorization on the ports without TLS and roles. Their clients can do at most what Milvus's components do,
+//! also while roles are disabled. If etcd's authentication is enabled, the etcd port requires a user, too.
 
 use http::{Extensions, HeaderMap};
 use quorate_etcd::KeyBounds;

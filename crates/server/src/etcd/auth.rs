@@ -155,7 +155,7 @@ impl EtcdServices {
     ) -> Result<api::AuthStatusResponse, Status> {
         let auth = self.current_auth().await?;
         self.gate.key_bounds(&request)?;
-        if self.gate.restricted_user(&request).is_some() {
+        if self.gate.restricted_user(&request)?.is_some() {
             return Err(permission_denied());
         }
         Ok(api::AuthStatusResponse {
@@ -170,11 +170,14 @@ impl EtcdServices {
         &self,
         request: Request<api::AuthUserGetRequest>,
     ) -> Result<api::AuthUserGetResponse, Status> {
-        let (own, name) = (self.gate.restricted_user(&request), &request.get_ref().name);
+        let auth = self.current_auth().await?;
+        let (own, name) = (
+            self.gate.restricted_user(&request)?,
+            &request.get_ref().name,
+        );
         if own.is_some_and(|own| own != *name) {
             return Err(permission_denied());
         }
-        let auth = self.current_auth().await?;
         let user = auth
             .user(name)
             .ok_or_else(|| status(EtcdRefusal::UserNotFound))?;
@@ -189,8 +192,11 @@ impl EtcdServices {
         &self,
         request: Request<api::AuthRoleGetRequest>,
     ) -> Result<api::AuthRoleGetResponse, Status> {
-        let (own, name) = (self.gate.restricted_user(&request), &request.get_ref().role);
         let auth = self.current_auth().await?;
+        let (own, name) = (
+            self.gate.restricted_user(&request)?,
+            &request.get_ref().role,
+        );
         if own.is_some_and(|own| !auth.user(&own).is_some_and(|user| has_role(user, name))) {
             return Err(permission_denied());
         }

@@ -216,6 +216,12 @@ impl Maintenance for EtcdServices {
             .map_err(|error| error.to_status(SNAPSHOT))?;
         let services = self.clone();
         let replica = self.host.member()?;
+        if !replica.etcd().auth().record().users.is_empty() && !self.gate.is_operator(&request) {
+            return Err(Status::permission_denied(
+                "the snapshot contains the password hashes of etcd's users, so it requires the role \
+                 operator",
+            ));
+        }
         let snapshot = replica.etcd().snapshot(move || services.scratch());
         let snapshot = snapshot.await.map_err(|error| error.to_grpc())?;
         let snapshot = snapshot.map_ok(|part| api::SnapshotResponse {

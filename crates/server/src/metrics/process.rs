@@ -29,6 +29,14 @@ declare! {
         labels: [],
     });
 
+    static VIRTUAL_BYTES: Gauge = Gauge::new(Metric {
+        name: "process_virtual_memory_bytes",
+        text: "Virtual memory of this process",
+        publisher: Publisher::Replica,
+        unit: "bytes",
+        question: "How much address space has this replica mapped?",
+        labels: [],
+    });
     static OPEN_FDS: Gauge = Gauge::new(Metric {
         name: "process_open_fds",
         text: "Open file descriptors",
@@ -69,6 +77,9 @@ pub(crate) fn record() {
     }
     if let Some(bytes) = memory::resident_bytes() {
         RESIDENT_BYTES.set(bytes as f64);
+    }
+    if let Some(bytes) = memory::virtual_bytes() {
+        VIRTUAL_BYTES.set(bytes as f64);
     }
     if let Ok(open) = std::fs::read_dir("/proc/self/fd") {
         OPEN_FDS.set(open.count() as f64);

@@ -19,6 +19,7 @@ use quorate_rpc::proto::etcd::maintenance_server::MaintenanceServer;
 use quorate_rpc::proto::etcd::watch_server::WatchServer;
 use quorate_rpc::socket::Listener;
 use quorate_rpc::tls::{OpenPort, incoming_clients};
+use quorate_rpc::traffic::Traffic;
 use quorate_rpc::{AdmissionLayer, BudgetLayer, Call, ServerTls, StreamLayer, serve_port};
 use quorate_runtime::tasks::run_restarting;
 use tokio_util::sync::CancellationToken;
@@ -122,7 +123,10 @@ pub(super) async fn serve(
     let callers = futures::stream::select_all(listeners.into_iter().map(accept));
     let admitting = admission.clone();
     let callers = callers.filter_map(move |caller| {
-        let caller = caller.ok().map(|caller| match is_open {
+        let caller = caller
+            .ok()
+            .map(|caller| caller.counted_in(Traffic::of_etcd_clients()));
+        let caller = caller.map(|caller| match is_open {
             true => caller.at_open_port(OpenPort::Etcd),
             false => caller,
         });

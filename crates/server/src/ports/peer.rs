@@ -3,7 +3,7 @@
 
 mod port;
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use futures::stream::BoxStream;
@@ -25,6 +25,7 @@ use quorate_rpc::proto::quorate::peer::{
     VerifyBackupResponse, WithdrawRequest, WithdrawResponse, snapshot_part::Part,
 };
 use quorate_rpc::tls::Caller;
+use quorate_rpc::traffic::Traffic;
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
@@ -190,12 +191,19 @@ impl Peer for PeerService {
             .ok_or_else(|| Status::unavailable("this replica is not in a cluster yet"))?;
         let consensus = replica.consensus().clone();
         let rejections = self.rejections.clone();
+        // The first message names the sender.
+        let traffic = Arc::new(OnceLock::new());
+        let received = traffic.clone();
         // The first invalid message closes the pipeline, and its error is returned to the sender.
         let (end, ended) = oneshot::channel();
         let requests = until_closed(request.into_inner(), self.closed.clone());
         let requests = requests.scan(Some(end), move |end, message| {
             let decoded = message.and_then(|message| {
                 rejections.check(message.route.as_ref(), &replica)?;
+                let sender = message.route.as_ref().map_or(0, |route| route.from);
+                received
+                    .get_or_init(|| Traffic::of_peer(sender))
+                    .count_received(message.body.len());
                 let request = AppendRequest::decode(&message.body).map_err(raft_status)?;
                 replica.note_leader(request.committed());
                 // Heartbeats need no disk space.
@@ -219,8 +227,11 @@ impl Peer for PeerService {
             futures::future::ready(item)
         });
         let responses = consensus.append(requests);
-        let responses = responses.map(|body| {
+        let responses = responses.map(move |body| {
             let body = body.map_err(raft_status)?;
+            if let Some(traffic) = traffic.get() {
+                traffic.count_sent(body.len());
+            }
             Ok(PeerResponse { body })
         });
         let reason = futures::stream::once(ended)
@@ -245,6 +256,7 @@ impl Peer for PeerService {
             ));
         }
         let consensus = replica.consensus();
+        let traffic = Traffic::of_peer(header.route.as_ref().map_or(0, |route| route.from));
         let taken = consensus.take_snapshot(&header.vote, &header.meta);
         let mut snapshot = taken.map_err(raft_status)?;
         while let Some(part) = next_part(&mut parts).await? {
@@ -253,6 +265,7 @@ impl Peer for PeerService {
                     "a snapshot must have only one header",
                 ));
             };
+            traffic.count_received(chunk.len());
             snapshot.push(&chunk).map_err(raft_status)?;
         }
         respond(snapshot.install().await)

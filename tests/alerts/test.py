@@ -118,8 +118,10 @@ FAULTS = {
     moving_leader: {"LeaderChanges"},
     slow_disk: {"SlowFsync"},
     full_quota: {"QuotaLow", "FailedRequests"},
-    lost_quorum: {"NoLeader", "FailedRequests", *DOWN},
+    lost_quorum: {"NoLeader", *DOWN},
 }
+# Requests fail for a few seconds, until the last member closes its client connections.
+SIDE_EFFECTS = {lost_quorum: {"FailedRequests"}}
 
 
 def target_of(node):
@@ -143,7 +145,7 @@ def check(cluster, fault, expected):
         eventually(check_firing)
     until(lambda: not prometheus.alerts(), f"the alerts of {fault.__name__} to end", TIMEOUT)
     fired = prometheus.fired_since(start)
-    assert fired == expected, f"{fault.__name__} fired {sorted(fired)} instead of {sorted(expected)}"
+    assert fired - SIDE_EFFECTS.get(fault, set()) == expected, f"{fault.__name__} fired {sorted(fired)} instead of {sorted(expected)}"
     print(f"{fault.__name__}: fires {', '.join(sorted(fired)) or 'nothing'} ({time.monotonic() - start:.0f} s)", flush=True)
 
 

@@ -15,7 +15,6 @@ use quorate_raft_store::ReadView;
 use quorate_raft_store::runtime::run_blocking;
 use quorate_replica::machine::{EtcdRows, UncachedRows};
 use tokio::sync::{Semaphore, SemaphorePermit};
-use tokio::time::Instant;
 
 use crate::activity::Activity;
 use crate::auth::Logins;

@@ -101,6 +101,8 @@ pub struct Config {
     pub peer_common_names: Vec<String>,
     /// Whether TLS between replicas is disabled.
     pub peer_insecure: bool,
+    /// Replicas use TLS, but verify no certificate.
+    pub peer_unverified: bool,
     /// TLS for the client port; disabled if empty. With a CA, clients must present a certificate or, if access control
     /// is enabled, a token.
     pub client_tls: TlsFiles,
@@ -166,6 +168,7 @@ impl Default for Config {
             peer_tls: TlsFiles::default(),
             peer_common_names: Vec::new(),
             peer_insecure: false,
+            peer_unverified: false,
             client_tls: TlsFiles::default(),
             client_server_ca: None,
             peer_options: TlsOptions::default(),

@@ -10,6 +10,7 @@ use quorate_runtime::tasks::{run_once, run_restarting};
 use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout};
+use tokio_rustls::LazyConfigAcceptor;
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::either::Either;
 
@@ -176,8 +177,17 @@ impl Acceptor {
                 let acceptor = tls.acceptor().await;
                 let acceptor = acceptor.ok_or_else(|| io::Error::other("no server certificate"))?;
                 // Boxed, so that connections without TLS reserve no memory for it.
-                let stream = Box::new(Box::pin(acceptor.accept(tcp)).await?);
+                let hello = Box::pin(LazyConfigAcceptor::new(Default::default(), tcp)).await?;
+                let offers_http1 = hello
+                    .client_hello()
+                    .alpn()
+                    .into_iter()
+                    .flatten()
+                    .any(|name| name == b"http/1.1");
+                let stream =
+                    Box::new(Box::pin(hello.into_stream(acceptor.config().clone())).await?);
                 ServerConnection::new(Either::Right(stream), slot, tls.asks_callers())
+                    .offering_http1(offers_http1)
             }
         };
         connection.line().set_from_sidecar(is_from_sidecar);

@@ -103,6 +103,8 @@ pub struct ServerConnection {
     was_asked: bool,
     open_port: Option<OpenPort>,
     traffic: Option<Traffic>,
+    /// The client has offered HTTP/1.1 in its TLS handshake, which gRPC clients do not.
+    offers_http1: bool,
     /// Another process holds the socket, too.
     is_lent: bool,
     /// See [`follow_move`](Self::follow_move).
@@ -120,9 +122,15 @@ impl ServerConnection {
             was_asked,
             open_port: None,
             traffic: None,
+            offers_http1: false,
             is_lent: false,
             has_moved: false,
         }
+    }
+
+    pub(super) fn offering_http1(mut self, offers_http1: bool) -> Self {
+        self.offers_http1 = offers_http1;
+        self
     }
 
     /// Marks the connection as one to an open port.
@@ -180,6 +188,17 @@ impl ServerConnection {
         self.begun = Bytes::copy_from_slice(&begun[..length]);
         self.stay.note_received(&self.begun);
         Ok(begun == *PREFACE)
+    }
+
+    /// Whether the client may have come for an HTTP page. Waits for its first bytes.
+    ///
+    /// # Errors
+    /// The connection broke, or its client said nothing in time.
+    pub async fn may_request_page(&mut self) -> io::Result<bool> {
+        Ok(match self.speaks_http2().await? {
+            true => self.offers_http1,
+            false => self.begun.starts_with(b"GET "),
+        })
     }
 
     /// Registers the socket with the runtime to which the connection was [moved](ConnectionHandle::move_to). Otherwise

@@ -116,7 +116,7 @@ impl ServerTls {
         Ok(own)
     }
 
-    /// For the port of replicas with self-signed certificates. Connections are encrypted, but neither side is verified.
+    /// For the port of replicas without a CA. Connections are encrypted, but neither side is verified.
     ///
     /// # Errors
     /// A file is missing or damaged.

@@ -64,7 +64,7 @@ pub(crate) fn ports(config: &Config, has_etcd_auth: bool) -> Vec<Port> {
             "any client, as a Milvus component",
         )
     });
-    let open = config.peer_insecure || config.peer_options.self_signed;
+    let open = config.peer_insecure || config.has_unverified_peers();
     let admits = if open {
         "any host, as a replica"
     } else {

@@ -4,13 +4,18 @@ use std::path::Path;
 use std::time::Duration;
 
 use quorate_rpc::channel::ChannelOptions;
-use quorate_rpc::tls::{TlsCredentials, TlsError};
+use quorate_rpc::tls::{TlsCredentials, TlsError, TlsOptions};
 use quorate_rpc::{ServerTls, with_causes};
 
 use crate::ServerError;
 use crate::config::{Config, ConfigError, self_signed};
 
 impl Config {
+    /// Whether replicas use TLS without verifying each other's certificates.
+    pub(crate) fn has_unverified_peers(&self) -> bool {
+        self.peer_unverified || self.peer_options.self_signed
+    }
+
     /// Rejects TLS options that would not have the effect that they promise.
     pub(super) fn validate_tls(&self) -> Result<(), ConfigError> {
         let fail = |problem: String| Err(ConfigError::Inconsistent(problem));
@@ -37,13 +42,12 @@ impl Config {
                 ));
             }
         }
-        if self.peer_options.self_signed
+        if self.has_unverified_peers()
             && (self.peer_tls.ca.is_some() || !self.peer_common_names.is_empty())
         {
             return fail(
-                "quorate.peer.tls.selfSigned verifies no certificate, so it excludes ca and \
-                 commonNames"
-                    .to_owned(),
+                "quorate.peer.tls.selfSigned and unverified verify no certificate, so they exclude \
+                 ca and commonNames".to_owned(),
             );
         }
         Ok(())
@@ -71,9 +75,9 @@ impl PortSecurity {
                  reach the peer port can act as a replica"
             );
         }
-        if config.peer_options.self_signed {
+        if config.has_unverified_peers() {
             tracing::warn!(
-                "replicas use self-signed certificates: their traffic is encrypted, but any host \
+                "replicas do not verify certificates: their traffic is encrypted, but any host \
                  that can reach the peer port can act as a replica"
             );
         }
@@ -113,7 +117,7 @@ impl PortSecurity {
         };
         let (peer_port, peer_outgoing) = if config.peer_insecure {
             (None, None)
-        } else if peer.cert.is_none() || (peer.ca.is_none() && !config.peer_options.self_signed) {
+        } else if peer.cert.is_none() || (peer.ca.is_none() && !config.has_unverified_peers()) {
             return Err(ServerError::Security(
                 "replicas require TLS: set quorate.peer.tls.cert, quorate.peer.tls.key and \
                  quorate.peer.tls.ca; `quorate certs` generates the files. On a trusted network, \
@@ -122,12 +126,15 @@ impl PortSecurity {
             ));
         } else {
             let port = match config.peer_common_names.is_empty() {
-                _ if config.peer_options.self_signed => ServerTls::for_unverified_peers(peer),
+                _ if config.has_unverified_peers() => ServerTls::for_unverified_peers(peer),
                 true => ServerTls::for_peers(peer),
                 false => ServerTls::for_peers_by_host(peer, &config.peer_common_names),
             };
-            let port = port
-                .and_then(|port| port.with_options(&config.peer_options, &config.tls_protocols));
+            let options = TlsOptions {
+                self_signed: config.has_unverified_peers(),
+                ..config.peer_options.clone()
+            };
+            let port = port.and_then(|port| port.with_options(&options, &config.tls_protocols));
             let port = port.map_err(in_section("quorate.peer.tls"))?;
             let outgoing = port.client_tls();
             (Some(port), Some(outgoing))

@@ -1,6 +1,7 @@
 //! The etcd port: only the etcd services, behind the same layers as the client port.
 
 mod admission;
+mod probes;
 mod shared;
 
 use std::sync::Arc;
@@ -122,6 +123,7 @@ pub(super) async fn serve(
     };
     let callers = futures::stream::select_all(listeners.into_iter().map(accept));
     let admitting = admission.clone();
+    let (mut rejected, probe_callers) = probes::filter();
     let callers = callers.filter_map(move |caller| {
         let caller = caller
             .ok()
@@ -130,7 +132,14 @@ pub(super) async fn serve(
             true => caller.at_open_port(OpenPort::Etcd),
             false => caller,
         });
-        std::future::ready(caller.and_then(|caller| admitting.admit(caller)))
+        std::future::ready(caller.and_then(|mut caller| {
+            if admitting.admits(&mut caller) {
+                return Some(caller);
+            }
+            // If the queue is full, the connection is closed.
+            let _ = rejected.try_send(caller);
+            None
+        }))
     });
     let mut settings = client_port_settings();
     let limit = host
@@ -163,6 +172,14 @@ pub(super) async fn serve(
         .layer(MapResponseLayer::new(context.note_own_writes()))
         .layer(context.forward.clone())
         .service(Routes::from(router).prepare());
+    let probe_service = probes::service(service.clone());
+    let probing = serve_port(
+        probe_callers,
+        probe_service,
+        client_port_settings(),
+        None,
+        closed.clone(),
+    );
     let service = SharedPort {
         etcd: service,
         client_api: host.config().etcd_client_api.then_some(client_api),
@@ -175,7 +192,7 @@ pub(super) async fn serve(
     let serving = serve_port(callers, service, settings, factory, closed.clone());
     let following = run_restarting("etcd-door", || admission.follow_readiness(host, &closed));
     tokio::select! {
-        () = serving => "the etcd port stopped serving".to_owned(),
+        ((), ()) = futures::future::join(serving, probing) => "the etcd port stopped serving".to_owned(),
         never = following => match never {},
     }
 }

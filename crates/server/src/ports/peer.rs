@@ -86,7 +86,7 @@ impl PeerService {
         let names = &self.host.config().peer_common_names;
         let error = match caller {
             _ if self.host.security().peer_port.is_none()
-                || self.host.config().peer_options.self_signed =>
+                || self.host.config().has_unverified_peers() =>
             {
                 None
             }

@@ -140,13 +140,20 @@ pub(super) fn peers(
     } else {
         require(
             given,
-            &[
-                "--peer-cert-file",
-                "--peer-key-file",
-                "--peer-trusted-ca-file",
-            ],
+            &["--peer-cert-file", "--peer-key-file"],
             "an https peer URL",
         )?;
+        if authenticates {
+            require(
+                given,
+                &["--peer-trusted-ca-file"],
+                "checking peer certificates",
+            )?;
+        } else if given.get("--peer-trusted-ca-file").is_none() {
+            // As in etcd, any client is then a peer.
+            out.set(LISTEN_PEER, "quorate.peer.tls.unverified", true);
+            return Ok(());
+        }
         out.set(
             NAMES,
             "quorate.peer.tls.commonNames",

@@ -138,7 +138,8 @@ pub(super) static KEYS: &[Key] = &[
         peer_options.self_signed,
         "generates cert and key at startup if they are missing or about to expire; replicas then do not authenticate each other"
     ),
-    key!(
+    key!("quorate.peer.tls.unverified", AfterRestart, Switch, peer_unverified, "replicas encrypt their traffic without a CA, and do not authenticate each other"),
+key!(
         "quorate.peer.tls.crl",
         AfterRestart,
         Maybe(Path),

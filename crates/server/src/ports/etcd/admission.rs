@@ -1,7 +1,8 @@
 //! Admission control for the etcd port.
 //!
 //! etcd client libraries keep using a connection even if it returns only errors, but fail over as soon as it closes. A
-//! replica that cannot serve therefore closes all connections and accepts none until it recovers.
+//! replica that cannot serve therefore closes all connections and accepts none until it recovers, except for
+//! [probes](super::probes).
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -64,17 +65,17 @@ impl EtcdAdmission {
         self.availability.subscribe()
     }
 
-    /// Admits a connection. While the port is closed, drops it and returns `None`.
-    pub(super) fn admit(&self, mut caller: ServerConnection) -> Option<ServerConnection> {
+    /// Whether to admit a connection.
+    pub(super) fn admits(&self, caller: &mut ServerConnection) -> bool {
         // Registered before the check, so that a connection that arrives while the port closes is closed too.
         self.connections.add(caller.line());
         if *self.availability.borrow() == Availability::Closed {
-            return None;
+            return false;
         }
         if let Some(watchdog) = &self.watchdog {
             watchdog.add_connection(caller.socket());
         }
-        Some(caller)
+        true
     }
 
     /// Keeps the port open while this replica can serve, until `closed` is canceled.

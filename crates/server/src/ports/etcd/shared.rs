@@ -10,10 +10,8 @@ use tonic::body::Body;
 use tower::util::Oneshot;
 use tower::{Service, ServiceExt};
 
+use super::probes::is_probe;
 use crate::ports::context::ClientService;
-
-/// The HTTP paths that etcd serves in addition to its JSON gateway.
-const ETCD_PAGES: [&str; 5] = ["/health", "/livez", "/readyz", "/version", "/metrics"];
 
 /// Sends etcd's requests to `etcd`, and all others to `client_api`, if there is one.
 #[derive(Clone)]
@@ -24,11 +22,8 @@ pub(super) struct SharedPort<S> {
 
 fn is_etcd_request(request: &Request<Body>) -> bool {
     let path = request.uri().path();
-    let is_etcd = Call::is_etcd_path(path)
-        || path.starts_with("/v3")
-        || ETCD_PAGES.contains(&path)
-        || path.starts_with("/livez/")
-        || path.starts_with("/readyz/");
+    let is_etcd =
+        Call::is_etcd_path(path) || path.starts_with("/v3") || path == "/version" || is_probe(path);
     // A forwarded request goes to the client API: the follower expects Quorate's errors, and translates them itself.
     is_etcd && !request.headers().contains_key(headers::FORWARDED)
 }

@@ -1,0 +1,71 @@
+//! Serves health checks and metrics while the etcd port is closed to clients. Prometheus must see that a replica has no
+//! leader, and a liveness probe must not restart it for that.
+
+use std::convert::Infallible;
+use std::future::ready;
+use std::time::Duration;
+
+use futures::channel::mpsc;
+use futures::future::Either;
+use futures::{Stream, StreamExt};
+use http::{Request, Response, StatusCode};
+use quorate_rpc::refusal::over_http;
+use quorate_rpc::tls::{Caller, ServerConnection};
+use tokio::time::timeout;
+use tonic::body::Body;
+use tower::ServiceExt;
+use tower::util::BoxCloneSyncService;
+
+/// The number of connections that may wait for their first bytes, and of those queued behind them.
+const WAITING_MAX: usize = 64;
+const FIRST_BYTES_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Whether a path is a health check or the metrics.
+pub(super) fn is_probe(path: &str) -> bool {
+    ["/health", "/livez", "/readyz", "/metrics"].contains(&path)
+        || path.starts_with("/livez/")
+        || path.starts_with("/readyz/")
+}
+
+/// Takes the connections that the port has rejected, yields those that may be probes, and closes the others.
+pub(super) fn filter() -> (
+    mpsc::Sender<ServerConnection>,
+    impl Stream<Item = ServerConnection>,
+) {
+    let (rejected, receiver) = mpsc::channel(WAITING_MAX);
+    let check = |mut connection: ServerConnection| async move {
+        let found = timeout(FIRST_BYTES_TIMEOUT, connection.may_request_page()).await;
+        matches!(found, Ok(Ok(true))).then_some(connection)
+    };
+    (
+        rejected,
+        receiver
+            .map(check)
+            .buffer_unordered(WAITING_MAX)
+            .filter_map(ready),
+    )
+}
+
+/// Passes probes to `inner`. Any other request closes its connection, so that the client fails over.
+pub(super) fn service<S>(inner: S) -> BoxCloneSyncService<Request<Body>, Response<Body>, Infallible>
+where
+    S: tower::Service<Request<Body>, Response = Response<Body>, Error = Infallible>
+        + Clone
+        + Send
+        + Sync
+        + 'static,
+    S::Future: Send,
+{
+    BoxCloneSyncService::new(tower::service_fn(move |request: Request<Body>| {
+        if is_probe(request.uri().path()) {
+            return Either::Left(inner.clone().oneshot(request));
+        }
+        if let Some(caller) = request.extensions().get::<Caller>() {
+            caller.line.hang_up();
+        }
+        Either::Right(ready(Ok(over_http(
+            StatusCode::SERVICE_UNAVAILABLE,
+            "this replica cannot serve",
+        ))))
+    }))
+}

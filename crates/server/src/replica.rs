@@ -14,6 +14,7 @@ pub(crate) mod reload;
 pub(crate) mod resolved_peers;
 pub(crate) mod subsystems;
 
+use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -323,9 +324,10 @@ impl Replica {
     pub(super) fn address_mismatch(&self, config: &Config) -> Option<String> {
         let node = self.identity.node_id;
         let listed = self.listed_address()?;
-        // A replica that listens on all interfaces and advertises no address does not know its own address.
-        let is_known =
-            !config.advertise_peer.is_empty() || !config.listen_peer.ip().is_unspecified();
+        // A wildcard is not an address. Some deployers of etcd pass the advertised URL only at the first start.
+        let is_wildcard = |address: SocketAddr| address.ip().is_unspecified();
+        let is_known = !config.peer_addr().parse().is_ok_and(is_wildcard)
+            && (!config.advertise_peer.is_empty() || !is_wildcard(config.listen_peer));
         (is_known && config.peer_addr() != listed.peer_addr).then(|| {
             let client = Some(config.attributes().client_address).filter(|it| !it.is_empty());
             let known = format!("{}={}", listed.peer_addr, listed.client_addr);

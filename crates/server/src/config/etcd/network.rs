@@ -137,14 +137,7 @@ pub(super) fn translate(
             "{LISTEN_PEER} and the URLs of all members must have the same scheme, http or https"
         ));
     }
-    // Some deployers pass the initial flags only once. A member with data then keeps its registered address.
-    let is_wildcard = own
-        .address
-        .parse()
-        .is_ok_and(|address: SocketAddr| address.ip().is_unspecified());
-    if !(has_data && is_wildcard && peers.len() == 1) {
-        out.set(ADVERTISE_PEER, "quorate.advertise.peer", &own.address);
-    }
+    out.set(ADVERTISE_PEER, "quorate.advertise.peer", &own.address);
     bootstrap(given, &members, out)?;
     tls::peers(given, has_tls, data_dir, out)
 }

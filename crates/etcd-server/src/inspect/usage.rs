@@ -14,11 +14,12 @@ use quorate_etcd::inspect::{count_keys, first_change};
 use quorate_etcd::prefix_sizes::{PrefixSizes, Size, SizeCounter};
 use quorate_leadership::Consistency;
 use quorate_meta::byte_text::escape;
-use quorate_rpc::proto::quorate::keys::{GetUsageResponse, PrefixUsage, Store};
+use quorate_rpc::proto::quorate::keys::{GetUsageResponse, PrefixUsage, QuotaUsage, Store};
 use tokio::time::{Instant, sleep};
 
 use super::KeyScope;
 use crate::error::EtcdResult;
+use crate::quotas::is_nearly_full;
 use crate::server::EtcdServer;
 
 /// Keys that are read at a time. A pause as long as the read follows.
@@ -215,8 +216,26 @@ impl EtcdServer {
             prefixes: most_notable(response.prefixes),
             growth_seconds: oldest.map_or(0, |(at, _)| at.elapsed().as_secs().max(1)),
             store: (!scope.is_bound).then(|| self.store()).transpose()?,
+            quotas: self.quota_usage(scope)?,
             ..response
         })
+    }
+
+    fn quota_usage(&self, scope: &KeyScope) -> EtcdResult<Vec<QuotaUsage>> {
+        let is_visible = |prefix: &[u8]| {
+            !scope.is_bound || scope.prefixes.iter().any(|own| prefix.starts_with(own))
+        };
+        let quotas = self.quotas()?.into_iter();
+        Ok(quotas
+            .filter(|quota| is_visible(&quota.prefix))
+            .map(|quota| QuotaUsage {
+                prefix: escape(&quota.prefix),
+                limit_bytes: quota.limit_bytes,
+                used_bytes: quota.used_bytes,
+                counts_history: quota.counts_history,
+                is_nearly_full: is_nearly_full(&quota),
+            })
+            .collect())
     }
 
     fn store(&self) -> EtcdResult<Store> {

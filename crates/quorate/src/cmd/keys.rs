@@ -33,7 +33,7 @@ struct Prefix {
 
 #[derive(Debug, clap::Subcommand)]
 enum Command {
-    /// Show the largest and fastest-growing prefixes, and the size of the history (the default)
+    /// Show the largest and fastest-growing prefixes, the size of the history, and the quotas (the default)
     Usage(Prefix),
     /// Show the clients that write most, and where
     Writers(Prefix),

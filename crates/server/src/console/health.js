@@ -452,5 +452,6 @@ export const health = {
     part(got.history, answer => charts(answer, SPEED)),
     el('h2', null, 'Expiry and capacity'),
     part(got.out, due),
+    got.keyTotals?.value && quotaTable(got.keyTotals.value),
   ],
 };

@@ -109,6 +109,19 @@ const shareCell = (value, sum) => {
   return [percent > 0 && percent < 1 ? '<1 %' : `${Math.round(percent)} %`, bar(percent, 100)];
 };
 
+function quotaTable({ quotas }) {
+  const row = it => ({
+    key: it.prefix,
+    cells: [
+      it.prefix ? prefixLink(it.prefix) : `all keys${it.counts_history ? ' and their history' : ''}`,
+      el('span', { class: it.is_nearly_full && 'bad' }, size(it.used_bytes)),
+      size(it.limit_bytes),
+      shareCell(it.used_bytes, it.limit_bytes),
+    ],
+  });
+  return quotas?.length > 0 && table('Quotas', ['quota', '#used', '#limit', '#share'], quotas.map(row));
+}
+
 const PREFIX_ORDERS = { size: 'bytes', keys: 'keys', growth: 'bytes_growth' };
 const prefixOrder = query => (Object.hasOwn(PREFIX_ORDERS, query.get('by')) ? query.get('by') : 'size');
 
@@ -340,6 +353,7 @@ const keysPage = {
         ),
         section('Busiest writers', null, part(got.activity, busiestWriters)),
       ),
+      got.usage.value?.quotas?.length > 0 && [el('h2', null, 'Quotas'), part(got.usage, quotaTable)],
       el('h2', null, 'Browse'),
       part(got.level, level => keyBrowser(level, query)),
       el('h2', null, 'Watchers'),

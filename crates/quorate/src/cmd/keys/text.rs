@@ -3,7 +3,7 @@
 use quorate_meta::text::format_duration;
 use quorate_rpc::proto::quorate::keys::{
     GetActivityResponse, GetKeyResponse, GetUsageResponse, Lease, ListKeysResponse,
-    ListLeasesResponse, PrefixUsage, Writer,
+    ListLeasesResponse, PrefixUsage, QuotaUsage, Writer,
 };
 
 use crate::answer::TableColumn::{Number, Text};
@@ -42,6 +42,37 @@ fn growth(change: Option<i64>, show: impl Fn(u64) -> String) -> String {
             show(change.unsigned_abs())
         ),
     }
+}
+
+fn quotas(quotas: &[QuotaUsage]) -> Option<String> {
+    let columns = [
+        Text("quota"),
+        Number("used"),
+        Number("limit"),
+        Number("share"),
+        Text("state"),
+    ];
+    let rows = quotas.iter().map(|it| {
+        let name = match (&*it.prefix, it.counts_history) {
+            ("", true) => "(all keys and their history)",
+            ("", false) => "(all keys)",
+            (prefix, _) => prefix,
+        };
+        let state = match it.is_nearly_full {
+            _ if it.used_bytes >= it.limit_bytes => "full",
+            true => "nearly full",
+            false => "ok",
+        };
+        let percent = it.used_bytes as f64 * 100.0 / it.limit_bytes.max(1) as f64;
+        vec![
+            name.to_owned(),
+            bytes(it.used_bytes),
+            bytes(it.limit_bytes),
+            format!("{percent:.1} %"),
+            state.to_owned(),
+        ]
+    });
+    (!quotas.is_empty()).then(|| format_table(&columns, rows))
 }
 
 pub(super) fn usage(usage: &GetUsageResponse) -> String {
@@ -101,7 +132,12 @@ pub(super) fn usage(usage: &GetUsageResponse) -> String {
         }),
     ];
     let notes: Vec<String> = notes.into_iter().flatten().collect();
-    paragraphs([store, Some(table), Some(notes.join("; "))])
+    paragraphs([
+        store,
+        quotas(&usage.quotas),
+        Some(table),
+        Some(notes.join("; ")),
+    ])
 }
 
 fn missing(activity: &GetActivityResponse) -> Option<String> {

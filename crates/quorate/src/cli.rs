@@ -17,9 +17,10 @@ use clap::{Arg, CommandFactory, FromArgMatches, Parser, Subcommand};
 use crate::answer::{CommandOutput, OutputFormat};
 use crate::cli::log::LogSettings;
 use crate::cmd;
-use crate::context::{Context, Global};
+use crate::context::{Context, Global, TOKEN};
 use crate::error::CliError;
 use crate::release::Release;
+use crate::user::{ETCD_PASSWORD, PASSWORD};
 
 /// Quorate: a Raft-replicated metadata service that serves the etcd v3 API and Milvus's DataCoord API
 #[derive(Debug, Parser)]
@@ -54,7 +55,7 @@ pub(crate) enum Command {
     History(cmd::history::Args),
     /// Show the audit trail of operator actions, newest first
     Audit(cmd::feed::Selection),
-    /// Open the web console with this command's certificate or token
+    /// Open the web console with this command's credentials
     Console(cmd::console::Args),
     /// Write a debug bundle for a bug report
     Debug(cmd::debug::Args),
@@ -380,7 +381,7 @@ fn variables() -> BTreeSet<OsString> {
             add(command, names);
         }
     }
-    let mut names = BTreeSet::from([crate::context::TOKEN.into()]);
+    let mut names = BTreeSet::from([TOKEN, PASSWORD, ETCD_PASSWORD].map(OsString::from));
     add(&Args::command(), &mut names);
     names
 }

@@ -1,9 +1,10 @@
-//! Global options, and the connection settings derived from them: endpoints, timeout, TLS and token.
+//! Global options, and the connection settings derived from them: endpoints, timeout, TLS and credentials.
 
 use std::path::PathBuf;
-use std::sync::Once;
+use std::sync::{Arc, Once, OnceLock};
 use std::time::Duration;
 
+use quorate_rpc::client::Login;
 use quorate_rpc::{
     BearerToken, ChannelOptions, Client, ClientOptions, ClientTls, StaleReads, Staleness, TlsFiles,
     channel,
@@ -11,6 +12,7 @@ use quorate_rpc::{
 
 use crate::answer::OutputFormat;
 use crate::error::CliError;
+use crate::user::{PASSWORD, User};
 
 /// Options every command takes.
 #[derive(Debug, clap::Args)]
@@ -59,6 +61,24 @@ pub struct Global {
     /// File that contains an access token; or set QUORATE_TOKEN to the token itself
     #[arg(long, global = true, env = "QUORATE_TOKEN_FILE", value_name = "FILE")]
     pub(crate) token_file: Option<PathBuf>,
+    /// Log in as this etcd user. Prefer --password-file or QUORATE_PASSWORD: other users can see command lines
+    #[arg(
+        long,
+        global = true,
+        env = "QUORATE_USER",
+        hide_env_values = true,
+        hide_default_value = true,
+        value_name = "NAME[:PASSWORD]"
+    )]
+    pub(crate) user: Option<User>,
+    /// File that contains the password for --user
+    #[arg(
+        long,
+        global = true,
+        env = "QUORATE_PASSWORD_FILE",
+        value_name = "FILE"
+    )]
+    pub(crate) password_file: Option<PathBuf>,
 }
 
 /// The cluster a command talks to.
@@ -70,6 +90,31 @@ pub struct Context {
     /// An endpoint was given as `https://…`.
     wants_tls: bool,
     token: Secret,
+    account: Option<Arc<Account>>,
+}
+
+/// The user that a command logs in as.
+struct Account {
+    user: User,
+    password_file: Option<PathBuf>,
+    /// The password and the login that all clients share. The file is read once, because it may be a pipe.
+    found: OnceLock<Result<(String, Login), String>>,
+}
+
+impl std::fmt::Debug for Account {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.user.fmt(f)
+    }
+}
+
+impl Account {
+    fn find(&self) -> &Result<(String, Login), String> {
+        self.found.get_or_init(|| {
+            let file = self.password_file.as_deref();
+            let password = self.user.password(file, "--password-file", PASSWORD)?;
+            Ok((password.clone(), self.user.login(password)))
+        })
+    }
 }
 
 /// Where the token for the replicas is.
@@ -138,6 +183,13 @@ impl Context {
                 ca: global.tls_ca.clone(),
             },
             token: Secret::new(global.token_file.as_ref(), std::env::var(TOKEN).ok()),
+            account: global.user.clone().map(|user| {
+                Arc::new(Account {
+                    user,
+                    password_file: global.password_file.clone(),
+                    found: OnceLock::new(),
+                })
+            }),
             wants_tls: given.iter().any(|text| text.starts_with("https://")),
             ..Self::for_endpoints(endpoints, Duration::from_secs(global.timeout))
         }
@@ -151,6 +203,7 @@ impl Context {
             tls: TlsFiles::default(),
             wants_tls: false,
             token: Secret::None,
+            account: None,
         }
     }
 
@@ -168,6 +221,15 @@ impl Context {
     pub(crate) fn with_endpoints(&self, endpoints: Vec<String>) -> Self {
         Self {
             endpoints,
+            ..self.clone()
+        }
+    }
+
+    /// The same, with this token instead of the command's token or user.
+    pub(crate) fn with_token(&self, token: String) -> Self {
+        Self {
+            token: Secret::Text(token),
+            account: None,
             ..self.clone()
         }
     }
@@ -222,13 +284,33 @@ impl Context {
         Ok(Some(token))
     }
 
-    /// A warning when the token can be read by others on its way.
+    /// The login of `--user`, if that is given.
+    fn login(&self) -> Result<Option<Login>, CliError> {
+        let Some(account) = &self.account else {
+            return Ok(None);
+        };
+        if !matches!(self.token, Secret::None) {
+            return Err(CliError::usage("both a user and a token are given").hint(
+                "use either --user (QUORATE_USER), or --token-file (QUORATE_TOKEN_FILE, QUORATE_TOKEN)",
+            ));
+        }
+        let (_, login) = account.find().as_ref().map_err(CliError::usage)?;
+        Ok(Some(login.clone()))
+    }
+
+    /// A warning when the token or the password can be read by others on its way.
     fn exposure(&self) -> Option<&'static str> {
-        let is_shown = !matches!(self.token, Secret::None) && self.tls.is_empty();
+        let warning = match (&self.account, &self.token) {
+            (None, Secret::None) => return None,
+            (None, _) => {
+                "the token is sent without TLS and can be intercepted; enable TLS with --tls-ca"
+            }
+            (Some(_), _) => {
+                "the password is sent without TLS and can be intercepted; enable TLS with --tls-ca"
+            }
+        };
         let leaves = |address: &String| !channel::is_loopback(address);
-        (is_shown && self.endpoints.iter().any(leaves)).then_some(
-            "the token is sent without TLS and can be intercepted; enable TLS with --tls-ca",
-        )
+        (self.tls.is_empty() && self.endpoints.iter().any(leaves)).then_some(warning)
     }
 
     /// The commands of this binary, run against the same cluster in processes of their own.
@@ -238,6 +320,12 @@ impl Context {
             .with("QUORATE_ENDPOINTS", self.endpoints.join(","))
             .with("QUORATE_TIMEOUT", self.timeout.as_secs())
             .with_tls(&self.tls);
+        let commands = match self.account.as_ref().map(|account| account.find()) {
+            Some(Ok((password, login))) => {
+                commands.with("QUORATE_USER", format!("{}:{password}", login.name()))
+            }
+            _ => commands,
+        };
         match &self.token {
             Secret::None => commands,
             Secret::File(path) => commands.with("QUORATE_TOKEN_FILE", path.display()),
@@ -297,6 +385,7 @@ impl Context {
                 tls: self.tls()?,
                 ..ChannelOptions::default()
             },
+            login: self.login()?,
             token: self.token()?,
             ..options
         };

@@ -5,6 +5,7 @@ use std::process::ExitCode;
 #[cfg(feature = "reference")]
 use quorate_local_cluster::ToolFailure;
 use quorate_meta::text::escape_control_chars;
+use quorate_rpc::client::needs_login;
 use quorate_rpc::{ClientError, ConnectError, with_causes};
 use tonic::Code;
 
@@ -93,15 +94,26 @@ impl CliError {
 /// What to do when the cluster wants to know who calls, or does not let this caller do it.
 fn access_hint(error: &anyhow::Error) -> Option<&'static str> {
     let mut causes = error.chain();
-    let refusal = causes.find_map(|cause| cause.downcast_ref::<ClientError>()?.refusal());
-    match refusal? {
-        Code::Unauthenticated => Some(
-            "authenticate with a token (--token-file or QUORATE_TOKEN) or a client certificate (--tls-cert and \
-             --tls-key)",
+    let rejected = causes.find_map(|cause| cause.downcast_ref::<ClientError>())?;
+    let status = rejected.refusal().and(rejected.status())?;
+    match status.code() {
+        // The message has its own remedy.
+        _ if ["--etcd-user", "--user"]
+            .iter()
+            .any(|it| status.message().contains(it)) =>
+        {
+            None
+        }
+        Code::Unauthenticated if status.message().starts_with("cannot log in") => {
+            Some("check --user and its password")
+        }
+        _ if needs_login(status) => Some(
+            "authenticate with --user (and QUORATE_PASSWORD or --password-file), a token (--token-file \
+             or QUORATE_TOKEN) or a client certificate (--tls-cert and --tls-key)",
         ),
         Code::PermissionDenied => Some(
-            "use another token (--token-file, QUORATE_TOKEN) or certificate (--tls-cert, --tls-key) with the \
-             required permission",
+            "use another token (--token-file, QUORATE_TOKEN), user (--user) or certificate (--tls-cert, \
+             --tls-key) with the required permission",
         ),
         _ => None,
     }

@@ -21,6 +21,7 @@ mod release;
 pub mod shutdown;
 #[cfg(test)]
 mod testing;
+mod user;
 
 use std::process::ExitCode;
 use std::time::Duration;

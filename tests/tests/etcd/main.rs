@@ -11,6 +11,8 @@ mod gateway;
 mod leases;
 mod many;
 mod migrate;
+mod migrate_users;
+mod quota_usage;
 mod recovery;
 mod release;
 mod restore;

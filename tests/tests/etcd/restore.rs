@@ -18,6 +18,8 @@ pub async fn restored(file: &str) -> Cluster {
     .concat();
     let output = run(&command, &[]).await;
     assert!(output.status.success(), "{output:?}");
+    // This file keeps etcd from serving an empty store here.
+    assert!(cluster.replica_folder(0).join("proxy").is_file());
     cluster.start_replica(0);
     cluster.serves().await;
     cluster

@@ -2,6 +2,7 @@
 
 use quorate_rpc::proto::etcd as api;
 use quorate_tests::cluster::Cluster;
+use tonic::Request;
 
 use super::client::{all_at, cluster, connection, put, put_as};
 use api::kv_client::KvClient;
@@ -12,10 +13,19 @@ use api::maintenance_client::MaintenanceClient;
 const OF_AN_ETCD: &str = "data/etcd-3.5.snapshot";
 
 /// Saves a snapshot of a replica as `etcdctl snapshot save` does, and returns its path.
-async fn save(cluster: &Cluster, replica: usize) -> String {
+pub async fn save(cluster: &Cluster, replica: usize) -> String {
+    save_with(cluster, replica, Request::new(api::SnapshotRequest {})).await
+}
+
+/// [`save`] with a request that may have credentials.
+pub async fn save_with(
+    cluster: &Cluster,
+    replica: usize,
+    request: Request<api::SnapshotRequest>,
+) -> String {
     let replica = connection(&cluster.etcd_endpoints()[replica]);
     let mut client = MaintenanceClient::new(replica);
-    let parts = client.snapshot(api::SnapshotRequest {}).await.unwrap();
+    let parts = client.snapshot(request).await.unwrap();
     let mut parts = parts.into_inner();
     let (mut file, mut left) = (Vec::new(), None);
     while let Some(part) = parts.message().await.unwrap() {

@@ -10,6 +10,8 @@ const CLUSTER: &[&str] = &[
     "tls_cert",
     "tls_key",
     "token_file",
+    "user",
+    "password_file",
 ];
 
 /// Options without effect on a command, given by its words.
@@ -22,6 +24,8 @@ fn idle(words: &[&str]) -> &'static [&'static str] {
             "tls_cert",
             "tls_key",
             "token_file",
+            "user",
+            "password_file",
             "output",
         ],
         ["sidecar"] => &[
@@ -30,9 +34,11 @@ fn idle(words: &[&str]) -> &'static [&'static str] {
             "tls_cert",
             "tls_key",
             "token_file",
+            "user",
+            "password_file",
             "output",
         ],
-        ["datanode"] => &["timeout", "output"],
+        ["datanode"] => &["timeout", "user", "password_file", "output"],
         [
             "certs" | "inspect" | "recover" | "dev" | "demo" | "bench" | "version",
             ..,

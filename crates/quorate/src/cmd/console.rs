@@ -1,5 +1,5 @@
 //! `quorate console`: serves the web console on a local port, and proxies its requests to a reachable replica with the
-//! command's certificate or token.
+//! command's credentials.
 //!
 //! Only the user who ran the command may use these credentials. Other web pages lack the key in the link, and requests
 //! for other host names are rejected. Other local users can see the link in the browser's command line, so it works
@@ -27,7 +27,7 @@ use tokio::sync::Mutex;
 use tokio::time::{sleep, timeout};
 use tonic::codegen::Service;
 
-use super::status::ask_all;
+use super::status::ask_all_admitted;
 use crate::answer::{CommandOutput, OutputFormat};
 use crate::context::Context;
 use crate::error::CliError;
@@ -72,10 +72,9 @@ pub(crate) async fn run(
     output: OutputFormat,
 ) -> Result<CommandOutput, CliError> {
     let client = context.with_min_timeout(CHANGE_TIMEOUT).patient_client()?;
-    let (answering, silent): (Vec<_>, Vec<_>) = ask_all(&client)
-        .await
-        .into_iter()
-        .partition(|(_, answer)| answer.is_ok());
+    let answers = ask_all_admitted(&client).await?;
+    let (answering, silent): (Vec<_>, Vec<_>) =
+        answers.into_iter().partition(|(_, answer)| answer.is_ok());
     if answering.is_empty() {
         let problem = anyhow::anyhow!("no replica is reachable");
         return Err(CliError::unavailable(problem).hint("see `quorate status` for details"));

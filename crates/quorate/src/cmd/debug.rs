@@ -16,7 +16,7 @@ use quorate_rpc::proto::quorate::admin::{DiagnoseRequest, DiagnoseResponse};
 use serde::Serialize;
 use serde_json::Value;
 
-use super::status::{ask_all, root_of};
+use super::status::{ask_all_admitted, root_of};
 use super::{
     admin, audit, channels, collections, compactions, events, gc, history, index, member, nodes,
     segments, status, within,
@@ -108,7 +108,7 @@ struct Written {
 pub(crate) async fn run(context: &Context, args: Args) -> Result<CommandOutput, CliError> {
     let client = context.client()?;
     quorate_runtime::stderr::tell!("collecting settings, metrics and logs from the replicas …");
-    let answers = ask_all(&client).await;
+    let answers = ask_all_admitted(&client).await?;
     if answers.values().all(Result::is_err) {
         let problem = anyhow::anyhow!("cannot write a debug bundle: no replica is reachable");
         return Err(CliError::unavailable(problem).hint("see `quorate status` for details"));

@@ -22,7 +22,7 @@ use serde::Serialize;
 use tonic::Code;
 
 use super::etcd_file::EtcdFile;
-use super::etcd_store::{EtcdStore, EtcdTls};
+use super::etcd_store::{EtcdAccess, EtcdStore};
 use super::{objects, status};
 use crate::answer::CommandOutput;
 use crate::context::Context;
@@ -34,7 +34,7 @@ pub(crate) struct Args {
     #[arg(long, value_delimiter = ',', value_name = "HOST:PORT,…")]
     from: Vec<String>,
     /// Check Milvus in an etcd snapshot, or in `member/snap/db` of a stopped member, instead
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["from", "etcd_ca"])]
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["from", "etcd_ca", "etcd_user"])]
     from_file: Option<PathBuf>,
     /// Milvus's etcd.rootPath. Default: every deployment that is found
     #[arg(long, value_name = "PATH")]
@@ -46,7 +46,7 @@ pub(crate) struct Args {
     #[arg(long, conflicts_with = "object_store")]
     no_files: bool,
     #[command(flatten)]
-    tls: EtcdTls,
+    etcd: EtcdAccess,
 }
 
 #[derive(Debug, Default, Serialize)]
@@ -86,7 +86,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<CommandOutput, 
             opened.map_err(|error| CliError::from(error).context(name))?,
         ))
     } else if !args.from.is_empty() {
-        Some(Box::new(args.tls.connect(&args.from, context.timeout())?))
+        Some(Box::new(args.etcd.connect(&args.from, context.timeout())?))
     } else {
         let (cluster, store) = examine_cluster(context, &args).await?;
         report.cluster = Some(cluster);

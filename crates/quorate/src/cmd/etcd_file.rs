@@ -13,8 +13,10 @@ use std::path::Path;
 use prost::Message;
 use quorate_bbolt::{BoltFile, Place, Sorted, SortedItems, Sorter};
 use quorate_etcd::api::LeaseGrantRequest;
-use quorate_etcd::bucket::{COMPACTED, ChangeKey, KEYS, LEASES, META};
-use quorate_etcd::{KeyRange, KeyValue, StoredLease};
+use quorate_etcd::bucket::ChangeKey;
+use quorate_etcd::log::Auth;
+use quorate_etcd::{KeyRange, KeyValue};
+use quorate_etcd_server::files::EtcdDatabase;
 use sha2::{Digest, Sha256};
 use tonic::Status;
 
@@ -35,7 +37,7 @@ const PLACE_BYTES: usize = 12;
 
 /// An open file.
 pub(super) struct EtcdFile {
-    file: BoltFile,
+    pub(super) database: EtcdDatabase,
     /// The revision of the store in it.
     pub(super) revision: i64,
     /// It has a hash, and matches it.
@@ -76,6 +78,14 @@ fn check_hash(mut file: &File) -> io::Result<bool> {
     Ok(true)
 }
 
+/// Reads the users and roles of a snapshot, without finding its keys.
+pub(super) fn read_auth(snapshot: File) -> io::Result<Auth> {
+    if !check_hash(&snapshot)? {
+        return Err(damaged("it has no trailing hash"));
+    }
+    EtcdDatabase::open(snapshot)?.auth()
+}
+
 /// What is kept of the last change of a key: where it is, or nothing if it is a deletion.
 fn encode(place: Option<Place>) -> Vec<u8> {
     let encode = |place: Place| [&place.at.to_le_bytes()[..], &place.bytes.to_le_bytes()].concat();
@@ -99,20 +109,17 @@ impl EtcdFile {
         let file = File::open(path)?;
         let bytes = file.metadata()?.len();
         let is_verified = check_hash(&file)?;
-        let file = BoltFile::open(file)?;
+        let database = EtcdDatabase::open(file)?;
         if !is_verified && bytes % BLOCK_BYTES != 0 {
             return Err(damaged(
                 "its size fits neither a snapshot nor a database: it was truncated or has trailing bytes",
             ));
         }
-        let (mut revision, places) = places(&file)?;
-        for name in COMPACTED {
-            revision = revision.max(compacted(&file, name)?);
-        }
+        let (revision, places) = places(&database)?;
         let mut found = Self {
-            leases: leases(&file)?,
-            file,
-            revision,
+            leases: database.leases()?,
+            revision: revision.max(database.compacted()?),
+            database,
             is_verified,
             keys: 0,
             places,
@@ -148,7 +155,7 @@ impl EtcdFile {
         }
         drop(places);
         Ok(IndexedFile {
-            file: self.file,
+            database: self.database,
             revision: self.revision,
             index: index.into_inner()?,
             blocks,
@@ -159,7 +166,7 @@ impl EtcdFile {
     pub(super) fn keys(&mut self) -> io::Result<FileKeys<'_>> {
         let mut places = self.places.items()?;
         Ok(FileKeys {
-            file: &self.file,
+            file: self.database.file(),
             next: next_place(&mut places)?,
             places,
             read: VecDeque::new(),
@@ -168,10 +175,8 @@ impl EtcdFile {
 }
 
 /// The newest revision with a change, and where the last change of each key is.
-fn places(file: &BoltFile) -> io::Result<(i64, Sorted)> {
-    let mut changes = file
-        .bucket(KEYS.as_bytes())?
-        .ok_or_else(|| damaged("it is not an etcd v3 database"))?;
+fn places(database: &EtcdDatabase) -> io::Result<(i64, Sorted)> {
+    let mut changes = database.changes()?;
     let mut sorter = Sorter::new(SORTED_BYTES, Box::new(tempfile::tempfile));
     let mut revision = 1;
     while let Some(item) = changes.next_item()? {
@@ -192,33 +197,6 @@ fn places(file: &BoltFile) -> io::Result<(i64, Sorted)> {
         sorter.add(&kv.key, &encode(is_put.then_some(item.place)))?;
     }
     Ok((revision, sorter.finish()))
-}
-
-/// A revision that the file tells of under this name; 0 if it does not.
-fn compacted(file: &BoltFile, name: &str) -> io::Result<i64> {
-    let Some(mut items) = file.bucket(META.as_bytes())? else {
-        return Ok(0);
-    };
-    while let Some(item) = items.next_item()? {
-        if item.key == name.as_bytes() {
-            let change = ChangeKey::decode(item.value);
-            let change = change.ok_or_else(|| damaged("its compacted revision is corrupt"))?;
-            return Ok(change.revision);
-        }
-    }
-    Ok(0)
-}
-
-fn leases(file: &BoltFile) -> io::Result<Vec<LeaseGrantRequest>> {
-    let mut leases = Vec::new();
-    let Some(mut items) = file.bucket(LEASES.as_bytes())? else {
-        return Ok(leases);
-    };
-    while let Some(item) = items.next_item()? {
-        let StoredLease { id, ttl, .. } = StoredLease::decode(item.value)?;
-        leases.push(LeaseGrantRequest { ttl, id });
-    }
-    Ok(leases)
 }
 
 /// The next key that is not deleted, and where its value is.
@@ -280,7 +258,7 @@ impl OrderedKeys for FileKeys<'_> {
 
 /// A file whose keys can be read by range.
 pub(super) struct IndexedFile {
-    file: BoltFile,
+    database: EtcdDatabase,
     pub(super) revision: i64,
     index: File,
     /// The last key of each block of the index, and where the block is.
@@ -301,7 +279,7 @@ impl IndexedFile {
             let mut block = vec![0; (at.end - at.start) as usize];
             self.index.read_exact_at(&mut block, at.start)?;
             for place in block.chunks(PLACE_BYTES).filter_map(decode) {
-                let kv = KeyValue::decode(&self.file.read(place)?[..])?;
+                let kv = KeyValue::decode(&self.database.file().read(place)?[..])?;
                 match range.holds(&kv.key) {
                     false if &kv.key[..] < from => {}
                     true if found.len() < most => found.push(kv),
@@ -315,6 +293,8 @@ impl IndexedFile {
 
 #[cfg(test)]
 mod tests {
+    use quorate_etcd::bucket::KEYS;
+
     use super::*;
 
     #[test]

@@ -13,16 +13,20 @@ use quorate_etcd::api::{
     LeaseGrantRequest, LeaseLeasesRequest, LeaseTimeToLiveRequest, RangeRequest, RangeResponse,
     ResponseHeader,
 };
+use quorate_rpc::channel::is_loopback;
+use quorate_rpc::client::{Login, needs_login};
 use quorate_rpc::proto::etcd::kv_client::KvClient;
 use quorate_rpc::proto::etcd::lease_client::LeaseClient;
 use quorate_rpc::{
-    ChannelOptions, Client, ClientOptions, ClientTls, LeaderChannel, MAX_DECODE_BYTES, TlsFiles,
+    ChannelOptions, Client, ClientError, ClientOptions, ClientTls, LeaderChannel, MAX_DECODE_BYTES,
+    TlsFiles,
 };
 use tokio::time::{Instant, sleep};
 use tonic::{Code, Response, Status};
 
 use crate::context::endpoint;
 use crate::error::CliError;
+use crate::user::{ETCD_PASSWORD, User};
 
 /// The port of an etcd for clients, when no other is named.
 const PORT: u16 = 2379;
@@ -32,6 +36,8 @@ const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(10);
 const PING_INTERVAL: Duration = Duration::from_secs(30);
 /// Pause before the next member is asked.
 const PAUSE: Duration = Duration::from_millis(200);
+/// Rejected tokens before a call is given up.
+const LOGINS_MAX: u32 = 2;
 /// Wanted size of a page. The server builds a page in memory, so the number of its keys is limited, too, however small
 /// the last ones were.
 pub(super) const PAGE_BYTES: usize = 1 << 20;
@@ -43,9 +49,9 @@ const LEASES_AT_A_TIME: usize = 16;
 /// As the end of a range, it means that there is none. As a key, it is the first one.
 pub(super) const NO_END: &[u8] = &[0];
 
-/// TLS options for an etcd cluster.
+/// TLS options and credentials for an etcd cluster.
 #[derive(Debug, clap::Args)]
-pub(super) struct EtcdTls {
+pub(super) struct EtcdAccess {
     /// CA certificate for verifying etcd (PEM); enables TLS
     #[arg(long, value_name = "FILE")]
     etcd_ca: Option<PathBuf>,
@@ -55,9 +61,28 @@ pub(super) struct EtcdTls {
     /// Private key of the etcd client certificate (PEM)
     #[arg(long, value_name = "FILE", requires = "etcd_cert")]
     etcd_key: Option<PathBuf>,
+    /// Log in to etcd as this user. Prefer --etcd-password-file or QUORATE_ETCD_PASSWORD for the password
+    #[arg(long, value_name = "NAME[:PASSWORD]")]
+    etcd_user: Option<User>,
+    /// File that contains the password for --etcd-user
+    #[arg(long, value_name = "FILE", requires = "etcd_user")]
+    etcd_password_file: Option<PathBuf>,
 }
 
-impl EtcdTls {
+impl EtcdAccess {
+    pub(super) fn has_certificate(&self) -> bool {
+        self.etcd_cert.is_some()
+    }
+
+    fn login(&self) -> Result<Option<Login>, CliError> {
+        let Some(user) = &self.etcd_user else {
+            return Ok(None);
+        };
+        let file = self.etcd_password_file.as_deref();
+        let password = user.password(file, "--etcd-password-file", ETCD_PASSWORD);
+        Ok(Some(user.login(password.map_err(CliError::usage)?)))
+    }
+
     /// A client of the etcd cluster at these endpoints, as the user wrote them.
     pub(super) fn connect(
         &self,
@@ -81,7 +106,19 @@ impl EtcdTls {
                 CliError::failed(error).hint("check --etcd-ca, --etcd-cert and --etcd-key")
             })?),
         };
+        let endpoints: Vec<_> = given
+            .iter()
+            .map(|text| endpoint(text.trim(), PORT))
+            .collect();
+        let login = self.login()?;
+        if login.is_some() && tls.is_none() && !endpoints.iter().all(|it| is_loopback(it)) {
+            quorate_runtime::stderr::tell!(
+                "warning: etcd's password is sent without TLS and can be intercepted; enable TLS \
+                 with --etcd-ca"
+            );
+        }
         let options = ClientOptions {
+            login,
             attempt_timeout: ATTEMPT_TIMEOUT,
             channel: ChannelOptions {
                 keep_alive_interval: PING_INTERVAL,
@@ -90,8 +127,10 @@ impl EtcdTls {
             },
             ..ClientOptions::default()
         };
-        let endpoints = given.iter().map(|text| endpoint(text.trim(), PORT));
-        Ok(EtcdStore::new(Client::new(endpoints, options)?, timeout))
+        Ok(EtcdStore {
+            is_other_cluster: true,
+            ..EtcdStore::new(Client::new(endpoints, options)?, timeout)
+        })
     }
 }
 
@@ -102,6 +141,8 @@ pub(super) struct EtcdStore {
     /// How long a call may take with all its attempts.
     timeout: Duration,
     turn: Arc<AtomicUsize>,
+    /// It was reached through [`EtcdAccess`], not through the global options.
+    is_other_cluster: bool,
 }
 
 /// Whether another member may answer, or the same one later.
@@ -110,6 +151,13 @@ fn is_passing(refusal: &Status) -> bool {
         refusal.code(),
         Code::Unavailable | Code::DeadlineExceeded | Code::Cancelled | Code::Unknown
     )
+}
+
+/// Whether the credentials are missing or insufficient. etcd's Maintenance service gives these errors no code.
+fn is_denied(refusal: &Status) -> bool {
+    needs_login(refusal)
+        || refusal.code() == Code::PermissionDenied
+        || refusal.message().starts_with("auth: ")
 }
 
 /// Whether the revision that was asked for is compacted.
@@ -128,7 +176,13 @@ impl EtcdStore {
             client,
             timeout,
             turn,
+            is_other_cluster: false,
         }
+    }
+
+    /// The name of the user that requests are sent as.
+    pub(super) fn user(&self) -> Option<&str> {
+        self.client.login().map(Login::name)
     }
 
     pub(super) fn endpoints(&self) -> Vec<String> {
@@ -140,7 +194,10 @@ impl EtcdStore {
         let endpoints = self.client.endpoints();
         let turn = self.turn.load(Ordering::Relaxed) % endpoints.len();
         let member = self.client.channel_to(&endpoints[turn]).await;
-        member.map_err(|error| Status::unavailable(error.to_string()))
+        member.map_err(|error| match error {
+            ClientError::Refused(status) => status,
+            error => Status::unavailable(error.to_string()),
+        })
     }
 
     /// Moves on to the next member, after a pause.
@@ -156,14 +213,35 @@ impl EtcdStore {
         Fut: Future<Output = Result<Response<T>, Status>>,
     {
         let until = Instant::now() + self.timeout;
+        let mut logins = 0;
         loop {
-            let answer = async { call(self.member().await?).await };
-            match answer.await {
+            let sent = Instant::now();
+            let refusal = match async { call(self.member().await?).await }.await {
                 Ok(answer) => return Ok(answer.into_inner()),
-                Err(refusal) if is_passing(&refusal) && Instant::now() < until => self.pass().await,
-                Err(refusal) => return Err(refusal),
+                Err(refusal) => refusal,
+            };
+            if let Some(login) = self.client.login()
+                && logins < LOGINS_MAX
+                && login.renews_after(&refusal, sent).await
+            {
+                logins += 1;
+            } else if is_passing(&refusal) && !is_denied(&refusal) && Instant::now() < until {
+                self.pass().await;
+            } else {
+                return Err(self.with_remedy(refusal));
             }
         }
+    }
+
+    fn with_remedy(&self, refusal: Status) -> Status {
+        if !self.is_other_cluster || !is_denied(&refusal) {
+            return refusal;
+        }
+        let remedy = match refusal.message().starts_with("cannot log in") {
+            true => "check --etcd-user and its password",
+            false => "log in to etcd with --etcd-user, as a user with the role root",
+        };
+        Status::permission_denied(format!("{}; {remedy}", refusal.message()))
     }
 
     async fn range(&self, request: RangeRequest) -> Result<RangeResponse, Status> {

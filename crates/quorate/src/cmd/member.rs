@@ -11,7 +11,7 @@ use quorate_rpc::{Client, ClientError, Retry};
 use serde::Serialize;
 use tokio::time::Instant;
 
-use super::status::{Answers, ask, ask_all};
+use super::status::{Answers, ask, ask_all_admitted};
 use super::{admin, within};
 use crate::answer::{CommandOutput, TableColumn, format_table, or_dash};
 use crate::context::Context;
@@ -153,7 +153,7 @@ pub(crate) async fn run_leader(
 }
 
 async fn list(client: &Client) -> Result<CommandOutput, CliError> {
-    let answers = ask_all(client).await;
+    let answers = ask_all_admitted(client).await?;
     let members = members_of(&answers);
     let known = !members.is_empty();
     let columns = [

@@ -3,11 +3,14 @@
 mod changes;
 mod datacoord;
 mod hand_back;
+mod import;
 mod member_file;
 mod milvus;
 mod mirror;
 mod signals;
 mod target;
+mod temporary_token;
+mod users;
 
 use std::io;
 use std::path::PathBuf;
@@ -15,19 +18,20 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use quorate_etcd::pb::mvccpb::event::EventType;
-use quorate_rpc::proto::quorate::admin::BeginEtcdImportRequest;
-use quorate_rpc::{Client, Retry};
+use quorate_rpc::Client;
 use serde::Serialize;
 
 use super::etcd_file::EtcdFile;
-use super::etcd_store::{EtcdStore, EtcdTls, NO_END, OrderedKeys};
-use super::{admin, refused, status};
+use super::etcd_store::{EtcdAccess, EtcdStore, NO_END, OrderedKeys};
+use super::{refused, status};
 use crate::answer::CommandOutput;
 use crate::context::Context;
 use crate::error::{CliError, Exit};
+use import::ClusterImport;
 use mirror::{Equal, Mirror, copy_file};
 use signals::Stage;
 use target::{BATCH_BYTES, MigrationTarget, own};
+use users::{UserCopy, UserSource, UsersView};
 
 /// Enough for the restart of a member.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -36,7 +40,7 @@ const WATCHED: Duration = Duration::from_secs(3);
 
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum Command {
-    /// Copy all keys from an etcd cluster to this cluster, or back, and mirror changes until stopped
+    /// Copy all keys, users and roles from an etcd cluster to this cluster, or back, and mirror changes until stopped
     Etcd(Args),
     /// Take over Milvus's metadata from its DataCoord, or roll back
     Milvus(milvus::Args),
@@ -57,7 +61,7 @@ pub(crate) struct Args {
     #[arg(
         long,
         value_name = "FILE",
-        conflicts_with_all = ["to", "abandon", "until_equal", "etcd_ca"]
+        conflicts_with_all = ["to", "abandon", "until_equal", "etcd_ca", "etcd_user"]
     )]
     from_file: Option<PathBuf>,
     /// With --from-file: add this many revisions, and mark all earlier ones as compacted. Use it, for example with
@@ -76,7 +80,11 @@ pub(crate) struct Args {
     )]
     to: Vec<String>,
     /// Convert a stopped replica's data directory for etcd, with the current keys, leases, users and roles
-    #[arg(long, value_name = "DIR", conflicts_with_all = ["from_file", "to", "abandon", "until_equal", "etcd_ca"])]
+    #[arg(
+        long,
+        value_name = "DIR",
+        conflicts_with_all = ["from_file", "to", "abandon", "until_equal", "etcd_ca", "etcd_user"]
+    )]
     hand_back: Option<PathBuf>,
 
     /// With --hand-back or --from-file: use a member of a larger cluster, which may be behind the others
@@ -86,14 +94,17 @@ pub(crate) struct Args {
     /// Abandon an unfinished copy into this cluster: delete its keys and accept clients again
     #[arg(long)]
     abandon: bool,
-    /// With --to: overwrite and delete keys that already exist in etcd
-    #[arg(long, requires = "to")]
+    /// Replace the target's own users and roles. With --to, also overwrite and delete its keys
+    #[arg(long, conflicts_with_all = ["abandon", "hand_back"])]
     replace: bool,
+    /// Do not copy users and roles, or enable authentication. The keys then have only the target's own protection
+    #[arg(long, conflicts_with_all = ["abandon", "hand_back"])]
+    skip_auth: bool,
     /// Exit once both sides are equal and there has been no write for 3 s. Default: run until Ctrl-C
     #[arg(long, conflicts_with = "abandon")]
     until_equal: bool,
     #[command(flatten)]
-    tls: EtcdTls,
+    etcd: EtcdAccess,
 }
 
 #[derive(Debug, Serialize)]
@@ -105,6 +116,8 @@ struct MigrationView {
     revision: i64,
     /// Where clients find the copy.
     endpoints: Vec<String>,
+    #[serde(flatten)]
+    users: UsersView,
 }
 
 pub(crate) async fn run(context: &Context, command: Command) -> Result<CommandOutput, CliError> {
@@ -114,14 +127,14 @@ pub(crate) async fn run(context: &Context, command: Command) -> Result<CommandOu
             force,
             ..
         }) => hand_back::run(&directory, force).await,
-        Command::Etcd(args) => copy(context, args).await,
+        Command::Etcd(args) => Box::pin(copy(context, args)).await,
         Command::Milvus(args) => milvus::run(context, args).await,
     }
 }
 
 async fn copy(context: &Context, args: Args) -> Result<CommandOutput, CliError> {
     // The lock keeps etcd from starting while its file is read.
-    let _member = args
+    let member = args
         .from_file
         .as_deref()
         .map(|path| member_file::check(path, args.force))
@@ -136,63 +149,114 @@ async fn copy(context: &Context, args: Args) -> Result<CommandOutput, CliError> 
         return abandon(cluster, leader).await;
     }
     if let Some(path) = &args.from_file {
-        let equal = from_file(path.clone(), args.bump_revision, cluster, leader).await?;
-        return answer(&equal, endpoints);
+        let has_wal = member.iter().flatten().any(|it| it.check_wal().is_ok());
+        let equal = from_file(context, path.clone(), has_wal, &args, &cluster).await?;
+        return answer(equal, endpoints);
     }
-    let given = [&args.from[..], &args.to].concat();
-    let etcd = args.tls.connect(&given, PATIENCE)?;
-    let given = etcd.endpoints();
+    let etcd = args
+        .etcd
+        .connect(&[&args.from[..], &args.to].concat(), PATIENCE)?;
+    let given = etcd.endpoints().join(",");
     let (ours, _) = cluster.head().await.map_err(refused)?;
-    let unanswered = |refusal| refused(refusal).context(format!("etcd at {}", given.join(",")));
+    let unanswered = |refusal| refused(refusal).context(format!("etcd at {given}"));
     let (theirs, their_keys) = etcd.head().await.map_err(unanswered)?;
     if ours.cluster_id == theirs.cluster_id {
-        return Err(CliError::usage(format!(
-            "{} is this cluster itself",
-            given.join(",")
-        )));
+        return Err(CliError::usage(format!("{given} is this cluster itself")));
     }
-    let (mirror, endpoints) = if args.to.is_empty() {
+    if args.to.is_empty() {
         datacoord::check_source(&etcd).await?;
-        begin(&leader, given.join(","), theirs.revision).await?;
-        let target = MigrationTarget::Cluster {
-            store: cluster,
-            leader,
-        };
-        (Mirror::new(etcd, target), endpoints)
-    } else {
-        datacoord::check_source(&cluster).await?;
-        datacoord::check_collections(&leader).await?;
-        if their_keys > 0 && !args.replace {
-            let problem = format!("the etcd cluster already has {their_keys} keys");
-            return Err(CliError::failed(anyhow::Error::msg(problem)).hint(
-                "use --replace to make it equal to this cluster, which deletes its other keys",
-            ));
-        }
-        if their_keys > 0 {
-            must_be_unused(&etcd, theirs.revision + 1).await?;
-        }
-        (Mirror::new(cluster, MigrationTarget::Etcd(etcd)), given)
+        let mut users = args.users(UserSource::Live(etcd.clone())).await?;
+        let source = (given, theirs.revision);
+        let (import, target) =
+            ClusterImport::begin(context, &cluster, source, &mut users, args.replace).await?;
+        let mirror = Mirror::new(etcd, target);
+        let copying = mirror.run(&mut users, args.until_equal);
+        let equal = until_stopped(copying, &mirror.stage, &import.resume_hint()).await?;
+        import.finish(&users).await;
+        return answer(equal, endpoints);
+    }
+    datacoord::check_source(&cluster).await?;
+    datacoord::check_collections(&leader).await?;
+    if their_keys > 0 && !args.replace {
+        let problem = format!("the etcd cluster already has {their_keys} keys");
+        return Err(CliError::failed(anyhow::Error::msg(problem))
+            .hint("use --replace to make it equal to this cluster, which deletes its other keys"));
+    }
+    if their_keys > 0 {
+        must_be_unused(&etcd, theirs.revision + 1).await?;
+    }
+    let equal = to_etcd(&args, cluster, leader, etcd.clone()).await?;
+    answer(equal, etcd.endpoints())
+}
+
+impl Args {
+    async fn users(&self, source: UserSource) -> Result<UserCopy, CliError> {
+        UserCopy::new(if self.skip_auth {
+            UserSource::Skipped
+        } else {
+            source
+        })
+        .await
+    }
+}
+
+/// Copies this cluster to an etcd cluster whose keys may be replaced.
+async fn to_etcd(
+    args: &Args,
+    cluster: EtcdStore,
+    leader: Client,
+    etcd: EtcdStore,
+) -> Result<Equal, CliError> {
+    let at_client_port = EtcdStore::new(leader, PATIENCE);
+    let mut users = args.users(UserSource::Live(at_client_port)).await?;
+    let can_log_in = match etcd.user() {
+        Some(name) => users.has_administrator(Some(name)),
+        None => args.etcd.has_certificate(),
     };
-    let again = match args.to.is_empty() || args.replace {
+    if users.enables_auth() && !can_log_in {
+        let problem = "authentication is enabled in etcd before keys are copied, so this command \
+                       must be able to log in there";
+        return Err(CliError::usage(problem).hint(
+            "pass --etcd-user with the name and password of one of this cluster's users that has \
+             the role root, or that user's --etcd-cert",
+        ));
+    }
+    users.check_target(&etcd, args.replace).await?;
+    let again = match args.replace {
         true => "run the same command again to resume",
         false => "run the same command with --replace to resume",
     };
-    let equal = tokio::select! {
-        equal = mirror.run(args.until_equal) => equal.map_err(|error| match error.exit() {
-            Exit::Unavailable => error.hint(again),
-            _ => error,
-        })?,
-        interrupted = mirror.stage.stopped() => return Err(interrupted.hint(again)),
-    };
-    answer(&equal, endpoints)
+    let mirror = Mirror::new(cluster, MigrationTarget::Etcd(etcd));
+    until_stopped(
+        mirror.run(&mut users, args.until_equal),
+        &mirror.stage,
+        again,
+    )
+    .await
 }
 
-fn answer(equal: &Equal, endpoints: Vec<String>) -> Result<CommandOutput, CliError> {
+/// Waits for a copy, or for the signal that ends it. `again` says how to resume.
+async fn until_stopped(
+    copying: impl Future<Output = Result<Equal, CliError>>,
+    stage: &Stage,
+    again: &str,
+) -> Result<Equal, CliError> {
+    tokio::select! {
+        equal = Box::pin(copying) => equal.map_err(|error| match error.exit() {
+            Exit::Unavailable => error.hint(again),
+            _ => error,
+        }),
+        interrupted = stage.stopped() => Err(interrupted.hint(again)),
+    }
+}
+
+fn answer(equal: Equal, endpoints: Vec<String>) -> Result<CommandOutput, CliError> {
     let view = MigrationView {
         keys: equal.keys,
         leases: equal.leases,
         revision: equal.revision,
         endpoints,
+        users: equal.users,
     };
     let text = text_of(&view);
     CommandOutput::new(&view, text)
@@ -200,20 +264,28 @@ fn answer(equal: &Equal, endpoints: Vec<String>) -> Result<CommandOutput, CliErr
 
 /// Copies a file into the cluster, and lets clients in.
 async fn from_file(
+    context: &Context,
     path: PathBuf,
-    bump: Option<i64>,
-    cluster: EtcdStore,
-    leader: Client,
+    has_wal: bool,
+    args: &Args,
+    cluster: &EtcdStore,
 ) -> Result<Equal, CliError> {
-    let name = path.display().to_string();
+    let (name, bump) = (path.display().to_string(), args.bump_revision);
+    let unreadable = |error: io::Error| CliError::from(error).context(name.clone());
     let opened = tokio::task::spawn_blocking(move || EtcdFile::open(&path)).await;
-    let opened = opened.map_err(io::Error::other).and_then(|opened| opened);
-    let mut file = opened.map_err(|error| CliError::from(error).context(name.clone()))?;
+    let mut file = opened
+        .map_err(io::Error::other)
+        .flatten()
+        .map_err(unreadable)?;
     datacoord::check_leases(&file.leases)?;
+    let auth = file.database.auth().map_err(unreadable)?;
     if !file.is_verified {
+        let risk = match has_wal {
+            true => "",
+            false => ". Its WAL was not found, so it may lack etcd's last writes",
+        };
         quorate_runtime::stderr::tell!(
-            "warning: {name} has no hash, so its values could not be verified. If it was copied \
-             without its WAL, it may lack etcd's last writes"
+            "warning: {name} has no hash, so its values could not be verified{risk}"
         );
     }
     // A member's own database, which has no hash, ends where the member stopped.
@@ -226,20 +298,15 @@ async fn from_file(
         );
     }
     file.revision = file.revision.saturating_add(bump.unwrap_or(0));
-    begin(&leader, name, file.revision).await?;
-    let target = MigrationTarget::Cluster {
-        store: cluster,
-        leader,
-    };
+    let mut users = args.users(UserSource::File(auth)).await?;
+    let source = (name, file.revision);
+    let (import, target) =
+        ClusterImport::begin(context, cluster, source, &mut users, args.replace).await?;
     let stage = Stage::default();
-    let again = "run the same command again to resume";
-    tokio::select! {
-        equal = copy_file(&mut file, &target, &stage) => equal.map_err(|error| match error.exit() {
-            Exit::Unavailable => error.hint(again),
-            _ => error,
-        }),
-        interrupted = stage.stopped() => Err(interrupted.hint(again)),
-    }
+    let copying = copy_file(&mut file, &mut users, &target, &stage);
+    let equal = until_stopped(copying, &stage, &import.resume_hint()).await?;
+    import.finish(&users).await;
+    Ok(equal)
 }
 
 /// Refuses to replace the keys of an etcd that programs write to: it may not be the one that was meant. Keys that
@@ -278,6 +345,7 @@ fn text_of(view: &MigrationView) -> String {
         leases,
         revision,
         endpoints,
+        users,
     } = view;
     let leases = match *leases {
         0 => String::new(),
@@ -285,14 +353,15 @@ fn text_of(view: &MigrationView) -> String {
         leases => format!("; {leases} leases restart with their full TTL"),
     };
     format!(
-        "all {keys} keys are equal at revision {revision}{leases}\npoint your clients at {}",
+        "all {keys} keys are equal at revision {revision}{leases}\n{}\npoint your clients at {}",
+        users.text(),
         endpoints.join(",")
     )
 }
 
 /// Where etcd's clients reach this cluster.
 async fn endpoints_of(client: &Client) -> Result<Vec<String>, CliError> {
-    let answers = status::ask_all(client).await;
+    let answers = status::ask_all_admitted(client).await?;
     let told = answers.values().flatten();
     let endpoints = told.map(|status| status.etcd_address.clone());
     let endpoints: Vec<String> = endpoints.filter(|address| !address.is_empty()).collect();
@@ -306,16 +375,6 @@ async fn endpoints_of(client: &Client) -> Result<Vec<String>, CliError> {
     let problem = anyhow::anyhow!("no replica serves the etcd API");
     Err(CliError::failed(problem)
         .hint("set quorate.listen.etcd, for example to 0.0.0.0:2379, and restart the replicas"))
-}
-
-/// Keeps clients out of the cluster's store, which must be empty or hold an unfinished copy.
-async fn begin(leader: &Client, source: String, revision: i64) -> Result<(), CliError> {
-    let request = BeginEtcdImportRequest { source, revision };
-    let begun = leader.call(Retry::Idempotent, |leader| {
-        let request = request.clone();
-        async move { admin(leader).begin_etcd_import(request).await }
-    });
-    begun.await.map(drop).map_err(CliError::from)
 }
 
 async fn abandon(store: EtcdStore, leader: Client) -> Result<CommandOutput, CliError> {
@@ -338,9 +397,14 @@ async fn abandon(store: EtcdStore, leader: Client) -> Result<CommandOutput, CliE
         target.set(revision, Vec::new(), gone).await?;
     }
     target.open(revision, Vec::new(), Vec::new()).await?;
-    Ok(CommandOutput::text(format!(
-        "deleted {keys} keys; clients can write again"
-    )))
+    let mut text = format!("deleted {keys} keys; clients can write again");
+    if users::exist(target.store()).await {
+        text.push_str(
+            "\nusers, roles and tokens are kept, and so is authentication if it is enabled; see \
+             `etcdctl auth status` and `quorate tokens list`",
+        );
+    }
+    Ok(CommandOutput::text(text))
 }
 
 #[cfg(test)]
@@ -355,11 +419,18 @@ mod tests {
                 leases,
                 revision: 7,
                 endpoints: vec!["a:1".to_owned(), "b:1".to_owned()],
+                users: UsersView {
+                    users: 1,
+                    roles: 2,
+                    auth: "enabled",
+                    users_without_password: 0,
+                },
             })
         };
         assert_eq!(
             text(0),
-            "all 2 keys are equal at revision 7\npoint your clients at a:1,b:1"
+            "all 2 keys are equal at revision 7\n1 user and 2 roles are equal, including passwords; \
+             authentication is enabled, as at the source\npoint your clients at a:1,b:1"
         );
         assert!(text(1).contains("at revision 7; 1 lease restarts"));
         assert!(text(3).contains("at revision 7; 3 leases restart"));

@@ -6,8 +6,9 @@ use std::time::Duration;
 use futures::future::join_all;
 use quorate_meta::text::format_duration;
 use quorate_rpc::proto::quorate::admin::{PeerStatus, Port, StatusRequest, StatusResponse};
-use quorate_rpc::{Client, causes_of};
+use quorate_rpc::{Client, ClientError, causes_of};
 use serde::Serialize;
+use tonic::{Code, Status};
 
 use super::running_out::{self, RunningOutView};
 use super::{admin, within};
@@ -202,13 +203,29 @@ pub(super) type Answers = BTreeMap<String, Result<StatusResponse, String>>;
 
 /// Asks the given addresses, and every replica these name, each once.
 pub(super) async fn ask_all(client: &Client) -> Answers {
+    survey(client).await.0
+}
+
+/// Like [`ask_all`], but fails with the cluster's error if it rejects the client's credentials.
+pub(super) async fn ask_all_admitted(client: &Client) -> Result<Answers, CliError> {
+    match survey(client).await {
+        (answers, Some(rejection)) if answers.values().all(Result::is_err) => {
+            Err(ClientError::Refused(rejection).into())
+        }
+        (answers, _) => Ok(answers),
+    }
+}
+
+/// The answers, and a rejection of the client's credentials if there was one.
+async fn survey(client: &Client) -> (Answers, Option<Status>) {
+    let mut rejection = None;
     let mut answers = Answers::new();
     let mut known_nodes = BTreeSet::new();
     let mut to_ask: BTreeSet<String> = client.endpoints().into_iter().collect();
     // The clusters at the given addresses. A member's listed address may have passed to another one.
     let mut clusters: Option<BTreeSet<String>> = None;
     while !to_ask.is_empty() {
-        let asked = join_all(to_ask.iter().map(|address| ask(client, address))).await;
+        let asked = join_all(to_ask.iter().map(|address| request_status(client, address))).await;
         let given = || {
             asked
                 .iter()
@@ -218,6 +235,15 @@ pub(super) async fn ask_all(client: &Client) -> Answers {
         };
         let clusters = clusters.get_or_insert_with(given);
         for (address, answer) in std::mem::take(&mut to_ask).into_iter().zip(asked) {
+            if let Err(status) = &answer
+                && matches!(
+                    status.code(),
+                    Code::Unauthenticated | Code::PermissionDenied
+                )
+            {
+                rejection = Some(status.clone());
+            }
+            let answer = answer.map_err(|status| status.message().to_owned());
             let answer = answer.and_then(|status| match &status.cluster_id {
                 id if id.is_empty() || clusters.contains(id) => Ok(status),
                 id => Err(format!("a replica of cluster {id} has this address")),
@@ -240,26 +266,28 @@ pub(super) async fn ask_all(client: &Client) -> Answers {
             }
         }
     }
-    answers
+    (answers, rejection)
 }
 
 pub(super) async fn ask(client: &Client, address: &str) -> Result<StatusResponse, String> {
+    let answer = request_status(client, address).await;
+    answer.map_err(|status| status.message().to_owned())
+}
+
+async fn request_status(client: &Client, address: &str) -> Result<StatusResponse, Status> {
     let ask = async {
-        let replica = client
-            .channel_to(address)
-            .await
-            .map_err(|error| root_of(&error))?;
-        let answer = admin(replica)
-            .status(within(StatusRequest {}, REPLICA_TIMEOUT))
-            .await;
-        match answer {
-            Ok(answer) => Ok(answer.into_inner()),
-            Err(status) => Err(status.message().to_owned()),
-        }
+        let replica = client.channel_to(address).await;
+        let replica = replica.map_err(|error| match error {
+            ClientError::Refused(status) => status,
+            error => Status::unavailable(root_of(&error)),
+        })?;
+        let request = within(StatusRequest {}, REPLICA_TIMEOUT);
+        Ok(admin(replica).status(request).await?.into_inner())
     };
+    let late = || Status::unavailable(format!("no response within {REPLICA_TIMEOUT:?}"));
     tokio::time::timeout(REPLICA_TIMEOUT, ask)
         .await
-        .unwrap_or_else(|_| Err(format!("no response within {REPLICA_TIMEOUT:?}")))
+        .unwrap_or_else(|_| Err(late()))
 }
 
 /// The cause at the root, which for a connection is what the system says.
@@ -269,7 +297,7 @@ pub(super) fn root_of(error: &(dyn std::error::Error + 'static)) -> String {
 
 pub(crate) async fn run(context: &Context, args: Args) -> Result<CommandOutput, CliError> {
     let client = context.client()?;
-    let mut view = view_of(ask_all(&client).await);
+    let mut view = view_of(ask_all_admitted(&client).await?);
     if view.serving {
         view.running_out = running_out::ask(&client, REPLICA_TIMEOUT).await;
     }

@@ -10,7 +10,7 @@ use quorate_rpc::proto::quorate::admin::{
 use serde::Serialize;
 
 use crate::answer::CommandOutput;
-use crate::cmd::status::{ask_all, root_of};
+use crate::cmd::status::{ask_all_admitted, root_of};
 use crate::cmd::{admin, within};
 use crate::context::Context;
 use crate::error::{CliError, Exit};
@@ -39,7 +39,7 @@ struct ChangeView {
 
 pub(super) async fn run(context: &Context) -> Result<CommandOutput, CliError> {
     let client = context.client()?;
-    let known = ask_all(&client).await;
+    let known = ask_all_admitted(&client).await?;
     let told = known
         .into_iter()
         .map(|(address, known)| one(&client, address, known));

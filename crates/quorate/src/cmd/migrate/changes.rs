@@ -66,7 +66,11 @@ impl Watch {
                 return Err(compacted(answer.compact_revision));
             }
             if answer.canceled {
+                // For example because the login has expired, which the caller's other requests repair.
                 self.answers = None;
+                self.begun.clear();
+                self.store.pass().await;
+                continue;
             }
             self.begun.extend(answer.events);
             let last = self.begun.last().map_or(0, revision_of);

@@ -6,12 +6,14 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::StreamExt;
 use quorate_etcd::KeyValue;
+use quorate_etcd::api::LeaseGrantRequest;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 use tokio_util::sync::CancellationToken;
 
 use super::changes::{changes, revision_of};
 use super::signals::Stage;
 use super::target::{BATCH_BYTES, MigrationTarget, own};
+use super::users::{UserCopy, UsersView};
 use crate::cmd::etcd_file::EtcdFile;
 use crate::cmd::etcd_store::{EtcdStore, OrderedKeys, is_compacted};
 use crate::cmd::progress::Progress;
@@ -33,6 +35,7 @@ pub(super) struct Equal {
     pub(super) leases: usize,
     /// The source's revision.
     pub(super) revision: i64,
+    pub(super) users: UsersView,
 }
 
 /// The result of comparing all keys.
@@ -71,11 +74,16 @@ impl Mirror {
 
     /// Copies everything, and then each change, until the source is idle and clients can move over: at once with
     /// `until_equal`, else after a signal.
-    pub(super) async fn run(&self, until_equal: bool) -> Result<Equal, CliError> {
+    pub(super) async fn run(
+        &self,
+        users: &mut UserCopy,
+        until_equal: bool,
+    ) -> Result<Equal, CliError> {
         let move_over = &self.stage.move_over;
         if until_equal {
             move_over.cancel();
         }
+        users.sync(&self.target).await?;
         let mut compared = self.compare("copying").await?;
         if !until_equal {
             self.stage.complete();
@@ -86,7 +94,7 @@ impl Mirror {
         }
         let mut different = 0;
         loop {
-            let Some(revision) = self.follow(compared.revision, move_over).await? else {
+            let Some(revision) = self.follow(users, compared.revision, move_over).await? else {
                 quorate_runtime::stderr::tell!(
                     "a change cannot be mirrored incrementally; comparing all keys again"
                 );
@@ -110,15 +118,10 @@ impl Mirror {
             let leases = self.source.leases().await.map_err(refused)?;
             // A takeover may have happened during the copy.
             super::datacoord::check_leases(&leases)?;
+            users.sync_finally(&self.target).await?;
             let (head, _) = self.source.head().await.map_err(refused)?;
             if head.revision == revision {
-                let equal = Equal {
-                    keys: compared.keys,
-                    leases: leases.len(),
-                    revision,
-                };
-                self.target.open(revision, leases, compared.leased).await?;
-                return Ok(equal);
+                return cut_over(&self.target, compared, leases, users).await;
             }
         }
     }
@@ -152,6 +155,7 @@ impl Mirror {
     /// over; none when the next change is compacted at the source, or too large to be copied as one.
     async fn follow(
         &self,
+        users: &mut UserCopy,
         from: i64,
         move_over: &CancellationToken,
     ) -> Result<Option<i64>, CliError> {
@@ -164,6 +168,7 @@ impl Mirror {
             let events = tokio::select! {
                 Some(events) = changes.next() => events,
                 _ = looks.tick() => {
+                    users.sync(&self.target).await?;
                     let (head, _) = self.source.head().await.map_err(refused)?;
                     let is_still = head.revision == revision && changed.elapsed() >= QUIET;
                     if is_still && move_over.is_cancelled() {
@@ -255,26 +260,40 @@ async fn compare_keys(
 /// Copies a file, which nobody changes meanwhile.
 pub(super) async fn copy_file(
     file: &mut EtcdFile,
+    users: &mut UserCopy,
     target: &MigrationTarget,
     stage: &Stage,
 ) -> Result<Equal, CliError> {
     let (revision, total) = (file.revision, file.keys);
+    users.sync(target).await?;
     let mut doing = "copying";
     for _ in 0..=ATTEMPTS {
         let compared = compare_keys(file.keys()?, target, stage, revision, total, doing).await?;
         if let Some(compared) = compared.filter(|compared| compared.changed == 0) {
-            let leases = file.leases.clone();
-            let equal = Equal {
-                keys: compared.keys,
-                leases: leases.len(),
-                revision,
-            };
-            target.open(revision, leases, compared.leased).await?;
-            return Ok(equal);
+            return cut_over(target, compared, file.leases.clone(), users).await;
         }
         doing = "comparing";
     }
     Err(never_equal())
+}
+
+/// Lets clients in once the keys are equal, and compares the users.
+async fn cut_over(
+    target: &MigrationTarget,
+    compared: Compared,
+    leases: Vec<LeaseGrantRequest>,
+    users: &mut UserCopy,
+) -> Result<Equal, CliError> {
+    let lease_count = leases.len();
+    target
+        .open(compared.revision, leases, compared.leased)
+        .await?;
+    Ok(Equal {
+        keys: compared.keys,
+        leases: lease_count,
+        revision: compared.revision,
+        users: users.compare(&target.user_store()).await?,
+    })
 }
 
 fn never_equal() -> CliError {

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use quorate_etcd::api::{
     DeleteRangeRequest, LeaseGrantRequest, PutRequest, RequestOp, TxnRequest, request_op::Request,
 };
-use quorate_etcd::log::Import;
+use quorate_etcd::log::{Auth, Import};
 use quorate_etcd::pb::mvccpb::event::EventType;
 use quorate_etcd::{Event, KeyValue};
 use quorate_rpc::proto::etcd::lease_client::LeaseClient;
@@ -15,6 +15,7 @@ use quorate_rpc::proto::quorate::admin::ImportEtcdRequest;
 use quorate_rpc::{Client, MAX_REQUEST_BYTES, Retry};
 use tonic::Code;
 
+use super::PATIENCE;
 use super::changes::revision_of;
 use crate::cmd::etcd_store::{EtcdStore, kv};
 use crate::cmd::{admin, refused};
@@ -39,6 +40,14 @@ impl MigrationTarget {
     pub(super) fn store(&self) -> &EtcdStore {
         match self {
             Self::Cluster { store, .. } | Self::Etcd(store) => store,
+        }
+    }
+
+    /// The store, to read its users. This cluster's etcd port may be an insecure one, which has no operators.
+    pub(super) fn user_store(&self) -> EtcdStore {
+        match self {
+            Self::Cluster { leader, .. } => EtcdStore::new(leader.clone(), PATIENCE),
+            Self::Etcd(store) => store.clone(),
         }
     }
 
@@ -74,6 +83,21 @@ impl MigrationTarget {
                 write(store, requests.collect()).await
             }
         }
+    }
+
+    /// Replaces this cluster's users and roles. An etcd cluster has no such request.
+    pub(super) async fn import_auth(&self, auth: Auth) -> Result<(), CliError> {
+        let Self::Cluster { store, leader } = self else {
+            return Ok(());
+        };
+        let (head, _) = store.head().await.map_err(refused)?;
+        let import = Import {
+            revision: head.revision,
+            auth: Some(auth),
+            keeps_closed: true,
+            ..Default::default()
+        };
+        import_all(leader, vec![import]).await
     }
 
     /// Copies changes: whole revisions, in their order. False when one of them is too large for a request.

@@ -358,6 +358,7 @@ pub(super) async fn run(
         name,
     };
     let outcome = job.run().await?;
+    quorate_server::block_etcd(&job.data_dir);
     let state = outcome.source.position;
     let snapshot = match outcome.from {
         Kind::Target { snapshot, .. } => snapshot,

@@ -19,7 +19,7 @@ const SETTINGS: [(&str, &str); 2] = [
 /// Marks the second start. glibc may remove its own variable for a program with capabilities.
 const RESTARTED: &str = "_QUORATE_RESTARTED";
 
-/// Starts this process again with these words, and with the settings that it lacks. Returns only if it goes on as it is.
+/// Restarts this process with these words and the settings that it lacks. Returns only if it does not restart.
 ///
 /// # Errors
 /// The program cannot be found or run.

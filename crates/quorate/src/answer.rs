@@ -32,7 +32,7 @@ pub struct CommandOutput {
     pub json: Value,
     /// For people; empty when there is nothing to say.
     pub text: String,
-    /// Exit code when it is not success: what was asked is false, or nobody could be asked.
+    /// Exit code when it is not success: what was asked is false, or no replica responded.
     pub exit: Option<Exit>,
 }
 
@@ -73,7 +73,7 @@ impl CommandOutput {
         self
     }
 
-    /// Writes it to stdout as one of many, in a single line except for YAML. False when nobody reads stdout any more.
+    /// Writes it to stdout as one of many, in a single line except for YAML. False if stdout is closed.
     pub(crate) fn print_line(&self, output: OutputFormat) -> Result<bool, CliError> {
         let line = match output {
             OutputFormat::Table => escape_control_chars(&self.text).into_owned(),

@@ -28,7 +28,7 @@ const CA_KEY: &str = "ca-key.pem";
 /// End of the names of files that are being written.
 const UNFINISHED: &str = ".unfinished";
 
-/// Makes certificates in a folder.
+/// Makes certificates in a directory.
 pub struct Authority {
     folder: PathBuf,
     issuer: Issuer<'static, KeyPair>,
@@ -141,7 +141,7 @@ fn expiry(path: &Path) -> Result<OffsetDateTime, CliError> {
 }
 
 impl Authority {
-    /// The authority of the folder; a new one when the folder has none. What it signs is valid for this many years, but
+    /// The directory's authority; a new one if it has none. What it signs is valid for this many years, but
     /// no longer than the authority itself.
     pub fn open(folder: &Path, years: i32) -> Result<Self, CliError> {
         let prepare = || {
@@ -178,7 +178,7 @@ impl Authority {
         })
     }
 
-    /// The authority's certificate, which everybody needs.
+    /// The authority's certificate, which all clients and replicas need.
     pub fn ca(&self) -> PathBuf {
         self.folder.join(CA_CERT)
     }

@@ -17,9 +17,9 @@ pub enum Exit {
     Failed = 1,
     /// The command line is wrong.
     Usage = 2,
-    /// Nobody answered in time.
+    /// No replica responded in time.
     Unavailable = 3,
-    /// The cluster serves, but somebody has to act.
+    /// The cluster serves, but an operator has to act.
     Attention = 4,
 }
 
@@ -44,7 +44,7 @@ impl CliError {
         Self::new(Exit::Usage, anyhow::Error::msg(message.into()))
     }
 
-    /// Nobody answered in time.
+    /// No replica responded in time.
     pub fn unavailable(error: impl Into<anyhow::Error>) -> Self {
         Self::new(Exit::Unavailable, error.into())
     }

@@ -1,4 +1,4 @@
-//! `quorate migrate etcd` between two clusters of Quorate. The command takes the other one for an etcd.
+//! `quorate migrate etcd` between two clusters of Quorate. The command treats the other one as etcd.
 
 use quorate_rpc::proto::etcd as api;
 use quorate_tests::cluster::{Cluster, start, until};

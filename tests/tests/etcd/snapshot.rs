@@ -1,4 +1,4 @@
-//! Snapshots in an etcd's own form: those of replicas, and one of an etcd.
+//! Snapshots in etcd's format: those of replicas, and one that etcd wrote.
 
 use quorate_rpc::proto::etcd as api;
 use quorate_tests::cluster::Cluster;

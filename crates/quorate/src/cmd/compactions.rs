@@ -103,7 +103,7 @@ fn ids(ids: &[i64]) -> String {
 
 fn partition(id: i64) -> String {
     match id {
-        // Deletes of level zero can be for any partition.
+        // L0 deletes can be for any partition.
         id if id < 0 => "all".to_owned(),
         id => id.to_string(),
     }

@@ -56,7 +56,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<CommandOutput, 
     let report = quorate_ingest::delete(&context.client()?, options)
         .await
         .map_err(error_of)?;
-    // Which keys had rows is not known before somebody reads these rows.
+    // Which keys had rows is not known until these rows are read.
     let text = format!(
         "deleted any rows with these {} keys; the deletes are stored on {} channels",
         report.keys, report.channels

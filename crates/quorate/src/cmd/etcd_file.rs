@@ -104,7 +104,7 @@ impl EtcdFile {
     /// Checks a file and finds its keys, which may take minutes.
     ///
     /// # Errors
-    /// It is no file of an etcd, or damaged; or it cannot be read.
+    /// It is not an etcd database, is corrupt, or cannot be read.
     pub(super) fn open(path: &Path) -> io::Result<Self> {
         let file = File::open(path)?;
         let bytes = file.metadata()?.len();

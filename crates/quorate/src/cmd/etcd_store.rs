@@ -134,7 +134,7 @@ impl EtcdAccess {
     }
 }
 
-/// A store behind etcd's API. Any of its members may answer.
+/// A cluster that serves the etcd API. Any of its members may answer.
 #[derive(Clone)]
 pub(super) struct EtcdStore {
     client: Client,

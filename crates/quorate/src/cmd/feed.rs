@@ -83,7 +83,7 @@ impl Selection {
         all(wanted, ask).await
     }
 
-    /// Prints the chosen entries, the oldest first, and then each new one. Ends when nobody reads them any more.
+    /// Prints the chosen entries, the oldest first, and then each new one. Ends when stdout is closed.
     pub(super) async fn follow<T: Entry>(
         &self,
         output: OutputFormat,

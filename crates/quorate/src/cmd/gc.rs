@@ -77,7 +77,7 @@ struct PlanView {
     /// Orphans of any age.
     unknown: UnknownView,
     unreadable_names: u64,
-    /// Objects that belong to somebody else.
+    /// Objects that belong to another program or cluster.
     foreign_objects: u64,
     /// Why nothing is deleted now; empty when it is.
     paused: String,
@@ -139,7 +139,7 @@ pub(crate) async fn run(context: &Context, command: Command) -> Result<CommandOu
 /// How long a round may take: it may delete thousands of objects, and list the whole store.
 const ROUND_TIMEOUT: Duration = Duration::from_secs(300);
 
-/// Fails early when nobody answers: the calls that follow may take minutes.
+/// Fails early if no replica responds: the calls that follow may take minutes.
 pub(super) async fn somebody_answers(context: &Context) -> Result<(), CliError> {
     let client = context.client()?;
     let call = client.call(Retry::Idempotent, |replica| async move {

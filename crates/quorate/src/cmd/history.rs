@@ -31,7 +31,7 @@ const SERIES: [&str; 15] = [
 ];
 /// From the least to the most.
 const BARS: [char; 8] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];
-/// In the place of a value that is not known.
+/// Shown for an unknown value.
 const UNKNOWN: char = '·';
 
 #[derive(Debug, clap::Args)]

@@ -48,7 +48,7 @@ struct LogView {
     purged_index: u64,
     committed_index: u64,
     vote_term: u64,
-    /// Whom the vote was for; 0 = nobody.
+    /// Whom the vote was for; 0 = no vote.
     voted_for: u64,
 }
 

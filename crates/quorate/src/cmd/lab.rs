@@ -45,7 +45,7 @@ pub(crate) fn take_over() -> CliError {
     CliError::failed(error).context(format!("cannot run {LAB}"))
 }
 
-/// The `PATH` with this program's folder in front, so that a `quorate-lab` from elsewhere uses this `quorate`.
+/// The `PATH` with this program's directory first, so that a `quorate-lab` from elsewhere uses this `quorate`.
 fn path_beginning_at(own: &Path) -> Option<OsString> {
     let path = std::env::var_os("PATH").unwrap_or_default();
     let folders = std::env::split_paths(&path).filter(|folder| !folder.as_os_str().is_empty());

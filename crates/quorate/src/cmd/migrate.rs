@@ -41,7 +41,7 @@ const WATCHED: Duration = Duration::from_secs(3);
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum Command {
     /// Copy all keys, users and roles from an etcd cluster to this cluster, or back, and mirror changes until stopped
-    Etcd(Args),
+    Etcd(Box<Args>),
     /// Take over Milvus's metadata from its DataCoord, or roll back
     Milvus(milvus::Args),
 }
@@ -122,12 +122,10 @@ struct MigrationView {
 
 pub(crate) async fn run(context: &Context, command: Command) -> Result<CommandOutput, CliError> {
     match command {
-        Command::Etcd(Args {
-            hand_back: Some(directory),
-            force,
-            ..
-        }) => hand_back::run(&directory, force).await,
-        Command::Etcd(args) => Box::pin(copy(context, args)).await,
+        Command::Etcd(args) => match &args.hand_back {
+            Some(directory) => hand_back::run(directory, args.force).await,
+            None => Box::pin(copy(context, *args)).await,
+        },
         Command::Milvus(args) => milvus::run(context, args).await,
     }
 }

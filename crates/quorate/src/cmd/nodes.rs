@@ -34,7 +34,7 @@ struct NodeView {
     address: String,
     /// `all`; of the nodes of a Milvus `data` or `index`.
     role: String,
-    /// The id by which its Milvus knows it; 0: it is no node of a Milvus.
+    /// The id by which its Milvus knows it; 0: it is not a Milvus node.
     server_id: i64,
     session: String,
     version: String,

@@ -26,7 +26,7 @@ pub(super) struct ReasonView {
     /// Numbers in `docs/rules.md`.
     rules: Vec<String>,
     measures: Vec<MeasureView>,
-    /// When the leader checks it again, at the latest; null: not by itself.
+    /// When the leader checks it again, at the latest; null: not automatically.
     next_look_ms: Option<u64>,
 }
 
@@ -95,7 +95,7 @@ pub(super) fn with_facts<'a>(
     format_pairs(rows.iter().map(|(name, value)| (&**name, value.clone())))
 }
 
-/// Asks the leader. `None`: nobody leads, or the leader is of a release that gives no reasons.
+/// Asks the leader. `None`: there is no leader, or its release gives no reasons.
 pub(super) async fn fetch_reasons(
     client: &Client,
     request: GetReasonsRequest,

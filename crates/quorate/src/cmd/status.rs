@@ -103,7 +103,7 @@ struct PortView {
     tls: bool,
     /// Who is let in, and for what.
     admits: String,
-    /// Whether everybody who reaches it may change and drop everything.
+    /// Whether any client that reaches it may change and drop everything.
     open: bool,
 }
 
@@ -130,7 +130,7 @@ struct ClusterView {
     origin: Option<OriginView>,
     /// Problems that need action.
     attention: Vec<String>,
-    /// What runs out within 30 days; empty while nobody serves.
+    /// What runs out within 30 days; empty while no leader serves.
     running_out: Vec<RunningOutView>,
 }
 
@@ -378,11 +378,11 @@ fn view_of(answers: Answers) -> ClusterView {
 /// Something that is not as it should be.
 struct Remark {
     text: String,
-    /// It does not pass by itself.
+    /// It does not resolve automatically.
     wants_action: bool,
 }
 
-/// What is wrong with a replica. While nobody serves, its health is left out: all replicas give the same reason.
+/// What is wrong with a replica. Without a leader, its health is left out: all replicas give the same reason.
 fn remarks(replica: &ReplicaView, is_serving: bool) -> Vec<Remark> {
     let address = &replica.client_address;
     // `--endpoints` may name others.
@@ -418,7 +418,7 @@ fn remarks(replica: &ReplicaView, is_serving: bool) -> Vec<Remark> {
     remarks
 }
 
-/// Why nobody serves, as far as the answers show.
+/// Why the cluster does not serve, as far as the answers show.
 fn why_not(answers: &Answers, best: &StatusResponse) -> String {
     if answers.values().all(Result::is_err) {
         return "no replica is reachable".to_owned();

@@ -89,7 +89,7 @@ pub(crate) async fn run(context: &Context, command: Command) -> Result<CommandOu
 }
 
 async fn create(client: &Client, request: CreateTokenRequest) -> Result<CommandOutput, CliError> {
-    // If the answer is lost, nobody knows the secret of the token.
+    // If the response is lost, so is the token's secret.
     let reply = client
         .call(Retry::IfNotApplied, |leader| {
             let request = request.clone();
@@ -104,7 +104,7 @@ async fn create(client: &Client, request: CreateTokenRequest) -> Result<CommandO
         })?;
     let mut view = view_of(reply.token.unwrap_or_default());
     if view.key_prefixes != request.key_prefixes {
-        // A leader of an earlier release leaves them out. Nobody has seen the secret.
+        // A leader of an earlier release leaves them out. The secret has not been shown.
         revoke(client, view.id.to_string()).await?;
         let problem =
             "the leader's version cannot restrict tokens to key prefixes; the token was revoked";

@@ -89,7 +89,7 @@ impl From<Segment> for SegmentView {
 
 /// Why a stream has ended.
 enum Ended {
-    /// Nobody reads the output any more.
+    /// stdout is closed.
     Unread,
     /// Another replica may continue.
     Lost(Status),

@@ -1,4 +1,4 @@
-//! Every command, as a script meets it: with exit code 3 when nobody answers, and 2 when it was typed wrong.
+//! Every command, as a script meets it: with exit code 3 if no replica responds, and 2 when it was typed wrong.
 
 use std::collections::VecDeque;
 use std::fs::Permissions;
@@ -200,7 +200,7 @@ fn exit_codes_are_those_of_the_manual() {
             .spawn();
         Some((words, command.unwrap(), code))
     });
-    // A few at a time: all at once can keep one from the processor until its time is up.
+    // A few at a time: all at once can keep one from the CPU until its time is up.
     let mut running: VecDeque<_> = commands.by_ref().take(6).collect();
     while let Some((words, command, code)) = running.pop_front() {
         assert_ended(&words, &command.wait_with_output().unwrap(), code);
@@ -255,7 +255,7 @@ fn no_command_is_missing_here() {
     assert_eq!(listed, names);
 }
 
-/// This binary in a folder of its own, with nothing on the `PATH`.
+/// This binary in a directory of its own, with nothing on the `PATH`.
 fn alone(folder: &std::path::Path, words: &str) -> Command {
     let binary = folder.join("quorate");
     std::fs::hard_link(BINARY, &binary).unwrap();

@@ -213,7 +213,7 @@ fn no_process_outlives_a_dev_that_was_killed() {
 fn a_dev_that_was_killed_can_be_started_again_at_once() {
     let folder = tempfile::tempdir().unwrap();
     let (mut killed, before) = start_dev(folder.path());
-    // The replica does not see that its parent is gone, and goes on until this is closed.
+    // The replica does not see that its parent is gone, and continues until this is closed.
     let stdin = format!("/proc/{}/fd/0", pids(&before)[0]);
     let stdin = std::fs::File::options().write(true).open(stdin).unwrap();
     killed.kill().unwrap();

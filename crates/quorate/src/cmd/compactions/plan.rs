@@ -22,7 +22,7 @@ struct CandidateView {
     inputs: Vec<i64>,
     targets: Vec<i64>,
     rows: i64,
-    /// Its benefit, 0 to 1000; null for level zero and clustering, which start whatever their benefit.
+    /// Its benefit, 0 to 1000; null for L0 and clustering, which start whatever their benefit.
     benefit_permille: Option<u32>,
     /// The lowest benefit that starts one.
     benefit_permille_min: u32,

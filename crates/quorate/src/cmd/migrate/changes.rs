@@ -56,7 +56,7 @@ impl Watch {
     async fn next(&mut self) -> Result<Vec<Event>, Status> {
         loop {
             let Ok(answer) = self.answer().await else {
-                // This retries for ever: the caller also asks for the newest revision, which fails when nobody answers.
+                // This retries for ever. The caller also polls the revision, which fails if no member responds.
                 self.answers = None;
                 self.begun.clear();
                 self.store.pass().await;

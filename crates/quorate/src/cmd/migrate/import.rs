@@ -78,7 +78,7 @@ impl ClusterImport {
             return;
         }
         if !users.has_administrator(None) {
-            // The cluster may not accept their certificates yet, and then nobody could manage it.
+            // The cluster may not accept their certificates yet, and would then have no operator.
             if let Some(token) = &self.token {
                 tell!(
                     "warning: no user with the role root has a password, so the temporary token in {} \

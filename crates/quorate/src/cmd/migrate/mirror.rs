@@ -103,7 +103,7 @@ impl Mirror {
             };
             compared = self.compare("comparing").await?;
             if compared.revision != revision {
-                // Somebody has written meanwhile.
+                // A client has written meanwhile.
                 continue;
             }
             if compared.changed > 0 {
@@ -257,7 +257,7 @@ async fn compare_keys(
     Ok(Some(compared))
 }
 
-/// Copies a file, which nobody changes meanwhile.
+/// Copies a file, which does not change meanwhile.
 pub(super) async fn copy_file(
     file: &mut EtcdFile,
     users: &mut UserCopy,

@@ -12,7 +12,7 @@ use crate::error::CliError;
 /// How far a migration is, which decides what a signal does.
 #[derive(Debug, Default)]
 pub(super) struct Stage {
-    /// Clients can move over as soon as nobody writes to the source.
+    /// Clients can move over as soon as the source is idle.
     pub(super) move_over: CancellationToken,
     follows: AtomicBool,
     copied: AtomicU64,

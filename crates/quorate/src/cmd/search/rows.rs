@@ -11,7 +11,7 @@ use quorate_rpc::proto::milvus::data::{SegmentInfo, SegmentLevel};
 use super::filter::Filter;
 use crate::error::CliError;
 
-/// Deletes of a level-zero segment with this partition hold for all.
+/// Deletes of an L0 segment with this partition hold for all.
 const ALL_PARTITIONS: i64 = -1;
 /// Up to one row in this many is few.
 const FEW: u64 = 10;

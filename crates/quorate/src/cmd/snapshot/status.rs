@@ -31,7 +31,7 @@ pub(super) async fn run(
     options: &BTreeSet<OsString>,
 ) -> Result<CommandOutput, CliError> {
     let file = args.access.load(options)?.file(&args.file, false).await?;
-    // The system's folder for temporary files: `TMPDIR`.
+    // The system's directory for temporary files: `TMPDIR`.
     let scratch = tempfile::tempdir()?;
     let mut progress = Progress::new("reading", "bytes");
     let mut bytes = 0;

@@ -113,7 +113,7 @@ async fn download(member: LeaderChannel) -> Result<Response<Auth>, Status> {
         ))
     };
     let stalled = |_| Status::deadline_exceeded("the snapshot has stalled");
-    // The file has no name, so nobody else can open it, and nothing is left behind.
+    // The file has no name, so other users cannot open it, and nothing is left behind.
     let mut file = tempfile::tempfile().map_err(unsaved)?;
     let mut client = MaintenanceClient::new(member);
     let opening = client.snapshot(within(SnapshotRequest {}, SNAPSHOT_TIMEOUT));

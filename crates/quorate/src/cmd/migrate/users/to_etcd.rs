@@ -109,7 +109,7 @@ async fn write_user(store: &EtcdStore, mut old: Option<&User>, user: &User) -> R
         );
     }
     if old.is_none() {
-        // UserAdd ignores a hash. Until it is set, the user has a password that nobody knows.
+        // UserAdd ignores a hash. Until it is set, the user has a random password.
         let unknown = has_password(user).then(|| format!("{:032x}", rand::random::<u128>()));
         let request = api::AuthUserAddRequest {
             name: name(),

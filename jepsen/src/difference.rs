@@ -17,7 +17,7 @@ mod watches;
 
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 
 use crate::compare::product::Product;
 use crate::interrupted;
@@ -30,10 +30,10 @@ use tally::Tally;
 /// What to ask.
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// Number of request sequences
+    /// Number of seeds. Each has one sequence of requests without users, and one with them
     #[arg(long, default_value_t = 20, value_parser = clap::value_parser!(u64).range(1..=1_000_000))]
     seeds: u64,
-    /// The seed of the first sequence
+    /// The first seed
     #[arg(long, default_value_t = 1)]
     from: u64,
     /// The `etcd` binary
@@ -86,17 +86,27 @@ async fn compare(args: &Args, folder: &Path) -> Result<bool> {
     };
     let reference = Servers::start(Product::Etcd, &etcd, &folder.join("etcd"), None).await?;
     // The first store listens by now, so that the other one finds a free address.
-    let etcd_side = Side::connect("etcd", &reference.endpoints).await?;
+    let etcd_side = Side::connect("etcd", Product::Etcd, &reference.endpoints).await?;
     let (name, product, binary) = match args.itself {
         true => ("etcd too", Product::Etcd, &etcd),
         false => ("quorate", Product::Quorate, &quorate),
     };
     let bug = args.bug.as_deref();
     let other = Servers::start(product, binary, &folder.join("other"), bug).await?;
-    let mut pair = Pair([etcd_side, Side::connect(name, &other.endpoints).await?]);
+    let sides = [
+        etcd_side,
+        Side::connect(name, product, &other.endpoints).await?,
+    ];
+    // Later, only changes of the auth revision are compared.
+    let new = [sides[0].auth_status().await?, sides[1].auth_status().await?];
+    ensure!(new[0] == new[1], "new stores differ in AuthStatus: {new:?}");
+    for side in &sides {
+        side.add_observer().await?;
+    }
+    let mut pair = Pair(sides);
     let mut tally = Tally::default();
-    for seed in args.from..args.from.saturating_add(args.seeds) {
-        let steps = generate::sequence(seed);
+    let seeds = args.from..args.from.saturating_add(args.seeds);
+    for (seed, steps) in seeds.flat_map(|seed| generate::sequences(seed).map(|it| (seed, it))) {
         let found = pair.run(&steps, &mut tally).await;
         let Some(found) = found.with_context(|| format!("seed {seed}"))? else {
             continue;

@@ -16,6 +16,7 @@
 //! One request is never made, because etcd wrongly accepts it: a transaction that puts a key and deletes a range
 //! without an end that has this key. It rejects all other deletes of keys that are put.
 
+mod auth;
 mod candidates;
 mod kv;
 mod txn;
@@ -60,18 +61,19 @@ pub const STREAMS: usize = 2;
 /// Approximate number of steps in a sequence.
 const STEPS: usize = 60;
 
-/// The sequence of a seed.
-pub fn sequence(seed: u64) -> Vec<Step> {
-    let mut generator = Generator {
-        rng: StdRng::seed_from_u64(seed),
-        changes: 0,
-        compacted: vec![1],
-        watches: [0; STREAMS],
-        looks_back: false,
-        is_odd: false,
-    };
+/// The sequences of a seed: one with authentication disabled, and one with users.
+pub fn sequences(seed: u64) -> [Vec<Step>; 2] {
+    [sequence(seed), auth::sequence(seed)]
+}
+
+/// Grants the [`LEASES`].
+fn first_leases() -> Vec<Step> {
     let grant = |id: i64| Step::call("Lease/LeaseGrant", &api::LeaseGrantRequest { id, ttl: 600 });
-    let mut steps = vec![grant(1), grant(0)];
+    vec![grant(1), grant(0)]
+}
+
+fn sequence(seed: u64) -> Vec<Step> {
+    let (mut generator, mut steps) = (Generator::new(seed), first_leases());
     while steps.len() < STEPS {
         generator.is_odd = generator.chance(0.25);
         generator.add(&mut steps);
@@ -94,6 +96,17 @@ struct Generator {
 }
 
 impl Generator {
+    fn new(seed: u64) -> Self {
+        Self {
+            rng: StdRng::seed_from_u64(seed),
+            changes: 0,
+            compacted: vec![1],
+            watches: [0; STREAMS],
+            looks_back: false,
+            is_odd: false,
+        }
+    }
+
     fn add(&mut self, steps: &mut Vec<Step>) {
         let step = match self.rng.random_range(0..120) {
             0..24 => Step::call("KV/Range", &self.range()),
@@ -103,27 +116,11 @@ impl Generator {
             74..76 if !self.looks_back => self.compact(),
             74..76 => Step::call("KV/Range", &self.range()),
             76..80 => self.grant(),
-            80..82 => {
-                let id = self.lease();
-                self.change("Lease/LeaseRevoke", |_| api::LeaseRevokeRequest { id })
-            }
-            82..84 => {
-                let id = self.lease();
-                Step::call("Lease/LeaseKeepAlive", &api::LeaseKeepAliveRequest { id })
-            }
-            84..86 => {
-                let request = api::LeaseTimeToLiveRequest {
-                    id: self.lease(),
-                    keys: self.chance(0.8),
-                };
-                Step::call("Lease/LeaseTimeToLive", &request)
-            }
+            80..82 => self.revoke(),
+            82..84 => self.keep_alive(),
+            84..86 => self.time_to_live(),
             86 => Step::call("Lease/LeaseLeases", &api::LeaseLeasesRequest {}),
-            87 => {
-                let revision = self.revision();
-                let revision = self.beside_compactions(revision);
-                Step::call("Maintenance/HashKV", &api::HashKvRequest { revision })
-            }
+            87 => self.hash(),
             88..95 => self.watch(),
             95..97 => self.cancel(),
             97 => {
@@ -220,6 +217,30 @@ impl Generator {
             ttl: self.one_of(&[600, 3600, TTL_MAX, TTL_MAX + 1]),
         };
         Step::call("Lease/LeaseGrant", &request)
+    }
+
+    fn revoke(&mut self) -> Step {
+        let id = self.lease();
+        self.change("Lease/LeaseRevoke", |_| api::LeaseRevokeRequest { id })
+    }
+
+    fn keep_alive(&mut self) -> Step {
+        let id = self.lease();
+        Step::call("Lease/LeaseKeepAlive", &api::LeaseKeepAliveRequest { id })
+    }
+
+    fn time_to_live(&mut self) -> Step {
+        let request = api::LeaseTimeToLiveRequest {
+            id: self.lease(),
+            keys: self.chance(0.8),
+        };
+        Step::call("Lease/LeaseTimeToLive", &request)
+    }
+
+    fn hash(&mut self) -> Step {
+        let revision = self.revision();
+        let revision = self.beside_compactions(revision);
+        Step::call("Maintenance/HashKV", &api::HashKvRequest { revision })
     }
 
     fn brief_lease(&mut self, steps: &mut Vec<Step>) {

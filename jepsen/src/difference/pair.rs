@@ -1,13 +1,15 @@
 //! Runs the same steps on both stores and compares them.
 
+mod auth;
+
 use anyhow::{Context, Result, bail};
 use quorate_rpc::proto::etcd as api;
 use tokio::join;
 
 use super::generate::STREAMS;
-use super::releases::is_fixed_later;
+use super::releases::{grants_twice, is_fixed_later};
 use super::side::{ALL, Answer, Side};
-use super::step::{Step, WATCH};
+use super::step::{NEW_STREAM, Step, WATCH};
 use super::tally::Tally;
 use super::watcher::Watcher;
 use super::watches::Told;
@@ -49,39 +51,55 @@ impl Pair {
             sides: &mut self.0,
             tally,
             watchers: Vec::new(),
+            earlier: Vec::new(),
             compacted: 1,
             taken: 0,
         };
-        if let Some(found) = run.take(&history()).await? {
+        run.prepare_stream(&history(2)).await?;
+        if let Some(found) = run.take(&history(2)).await? {
             return Ok(Some(found));
         }
         for (number, step) in steps.iter().enumerate() {
             run.taken = number;
-            if run.is_left_out(step).await? {
+            if run.is_left_out(step).await?
+                || step.method == WATCH && !run.prepare_stream(step).await?
+            {
                 continue;
             }
             // Events that etcd has not sent before such a step may be lost, or lack the previous value.
             let may_lose = step.method == "KV/Compact" || step.is_watch("cancel_request");
-            if may_lose && let Some(found) = run.settle().await? {
+            let may_end = auth::may_end_watches(step)
+                && (run.sides[0].has_auth() || step.method == "Auth/AuthEnable");
+            if (may_lose || may_end)
+                && let Some(found) = run.settle().await?
+            {
                 return Ok(Some(found));
             }
             run.taken = number + 1;
-            if let Some(found) = run.take(step).await? {
-                return Ok(Some(found));
+            let mut found = match run.unchecked_denial(step).await? {
+                Some(denial) => run.take_denied(step, &denial).await,
+                None => run.take(step).await?,
+            };
+            if may_end && found.is_none() {
+                found = run.end_denied_watches().await?;
+            }
+            if found.is_some() {
+                return Ok(found);
             }
         }
         let found = run.settle().await?;
-        run.tally.changes(run.sides[0].told(HISTORY, 0).len());
+        let changes = run.changes().len();
+        run.tally.changes(changes);
         Ok(found)
     }
 }
 
 /// Starts the watch of every change, with previous values.
-fn history() -> Step {
+fn history(start_revision: i64) -> Step {
     let request = api::WatchCreateRequest {
         key: ALL.into(),
         range_end: ALL.into(),
-        start_revision: 2,
+        start_revision,
         prev_kv: true,
         ..Default::default()
     };
@@ -99,8 +117,10 @@ fn watch(stream: usize, request: RequestUnion) -> Step {
 struct Run<'a> {
     sides: &'a mut [Side; 2],
     tally: &'a mut Tally,
-    /// Open watches; the one of all changes is first.
+    /// Open watches.
     watchers: Vec<Watcher>,
+    /// The changes before the watch of all changes was last started.
+    earlier: Vec<Told>,
     /// The revision to which history was compacted.
     compacted: i64,
     /// How many steps were taken.
@@ -116,6 +136,11 @@ impl Run<'_> {
         }
     }
 
+    /// All changes that etcd has reported.
+    fn changes(&self) -> Vec<Told> {
+        [&self.earlier, self.sides[0].told(HISTORY, 0)].concat()
+    }
+
     /// Whether the release of etcd that is compared with has an answer of its own to this step, or it has no single one.
     async fn is_left_out(&self, step: &Step) -> Result<bool> {
         if ["Lock/Lock", "Election/Campaign"].contains(&step.method) {
@@ -124,6 +149,13 @@ impl Run<'_> {
             let name = name.as_ref().and_then(|name| name.as_bytes());
             let name = name.context("a candidate without a name")?;
             return self.sides[0].has_candidates(name).await;
+        }
+        if step.method == "Auth/RoleGrantPermission" {
+            let request: api::AuthRoleGrantPermissionRequest = step.request.transcode_to()?;
+            return Ok(grants_twice(
+                &request,
+                &self.sides[0].role(&request.name).await?,
+            ));
         }
         if step.is_watch("create_request") {
             return is_fixed_later(step, self.sides[0].revision().await?);
@@ -144,18 +176,18 @@ impl Run<'_> {
         let member = self.taken / 2;
         let [etcd, other] = &mut *self.sides;
         let (first, second) = join!(etcd.take(member, step), other.take(member, step));
-        if first != second {
+        if first != second && !self.is_denied_alike(step, [&first, &second]).await? {
             return Ok(Some(
                 self.differ(step, [first.to_string(), second.to_string()]),
             ));
         }
-        self.tally.step(step, &first);
+        self.tally.step(step, &first, self.sides[0].has_auth());
         if let Answer::Given(answers) = &first {
             if step.method == "KV/Compact" {
                 let request: api::CompactionRequest = step.request.transcode_to()?;
                 self.compacted = request.revision;
             }
-            if step.method == WATCH {
+            if step.method == WATCH && step.stream != NEW_STREAM {
                 let request: api::WatchRequest = step.request.transcode_to()?;
                 if let Some(answer) = answers.first() {
                     self.note(step.stream, request, &answer.transcode_to()?);
@@ -190,9 +222,12 @@ impl Run<'_> {
     async fn settle(&mut self) -> Result<Option<Difference>> {
         let newest = self.sides[0].revision().await?;
         let mut changes = Vec::new();
-        for watcher in self.watchers.clone() {
+        let mut watchers = self.watchers.clone();
+        // The changes tell what the other watches must report.
+        watchers.sort_by_key(|watcher| watcher.stream != HISTORY);
+        for watcher in watchers {
             let last = match watcher.stream {
-                HISTORY => Some(newest).filter(|newest| *newest > 1),
+                HISTORY => Some(newest).filter(|newest| *newest >= watcher.first),
                 _ => watcher.last(&changes),
             };
             let [etcd, other] = &mut *self.sides;
@@ -207,7 +242,7 @@ impl Run<'_> {
                 }
             }
             if stream == HISTORY {
-                changes = etcd.told(stream, id).to_vec();
+                changes = self.changes();
             }
         }
         // Events that should not have been sent arrive before the answer to this request.

@@ -1,9 +1,12 @@
-//! Where the replicas follow later releases of etcd than the reference, 3.5.16.
+//! Where the replicas follow later releases of etcd than the reference, 3.5.16, or are stricter on purpose.
 
 use anyhow::Result;
+use bytes::Bytes;
 use quorate_rpc::proto::etcd as api;
 
+use super::side::ALL;
 use super::step::Step;
+use api::request_op::Request;
 use api::watch_request::RequestUnion;
 
 /// Fields of responses that came with 3.6.
@@ -24,10 +27,166 @@ pub fn is_fixed_later(step: &Step, newest: i64) -> Result<bool> {
     Ok(start < 0 || start > newest.saturating_add(1))
 }
 
+/// Whether two refusals of HashKV are the same denial. 3.5.16 sends its internal text with the code Unknown, and later
+/// releases the error that all other methods return.
+pub fn is_same_denial(step: &Step, old: &str, new: &str) -> bool {
+    let errors = [
+        ("PermissionDenied", "permission denied"),
+        ("InvalidArgument", "user name is empty"),
+        ("Unauthenticated", "invalid auth token"),
+    ];
+    step.method == "Maintenance/HashKV"
+        && errors.iter().any(|(code, text)| {
+            old == format!("Unknown: auth: {text}") && new == format!("{code}: etcdserver: {text}")
+        })
+}
+
+/// Whether etcd would list a range twice instead of changing its type, because it looks only at the first range with
+/// the same key. Such a grant is left out. So is a role's 13th range: only up to 12 does etcd sort them stably.
+pub fn grants_twice(
+    request: &api::AuthRoleGrantPermissionRequest,
+    role: &api::AuthRoleGetResponse,
+) -> bool {
+    let Some(new) = &request.perm else {
+        return false;
+    };
+    let same_key = role.perm.iter().filter(|it| it.key == new.key);
+    role.perm.len() >= 12 || same_key.skip(1).any(|it| it.range_end == new.range_end)
+}
+
+/// What a caller must be allowed. Ranges are given as in a request.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Access {
+    /// It has the token of any user.
+    User,
+    /// It may read these keys.
+    Read(Bytes, Bytes),
+    /// It may write these keys.
+    Write(Bytes, Bytes),
+    /// It may write all keys of this lease.
+    Lease(i64),
+}
+
+impl Access {
+    /// What a watch needs.
+    pub fn of_watch(request: &api::WatchCreateRequest) -> Self {
+        Self::Read(lowest(&request.key), request.range_end.clone())
+    }
+}
+
+/// An empty key needs the permission for the lowest possible one.
+fn lowest(key: &Bytes) -> Bytes {
+    key.clone().max(ALL.into())
+}
+
+/// What the replicas require of a step's caller while authentication is enabled, and etcd 3.5.16 does not:
+///
+/// - a user, for leases, compactions, transactions without keys, and UserGet of the empty name
+/// - the permissions for everything in a nested transaction
+/// - the permissions for the previous value and the lease of a put in a transaction
+/// - the permission for all keys of a watch without an end, not only for the first
+///
+/// # Errors
+/// The request cannot be read.
+pub fn unchecked(step: &Step) -> Result<Vec<Access>> {
+    let mut accesses = Vec::new();
+    match step.method {
+        "KV/Compact" => accesses.push(Access::User),
+        method if method.starts_with("Lease/") => accesses.push(Access::User),
+        "Auth/UserGet" if !step.request.has_field_by_name("name") => accesses.push(Access::User),
+        "KV/Txn" => {
+            accesses.push(Access::User);
+            unchecked_in(&step.request.transcode_to()?, false, &mut accesses);
+        }
+        _ if step.is_watch("create_request") => {
+            let request: api::WatchRequest = step.request.transcode_to()?;
+            if let Some(RequestUnion::CreateRequest(create)) = request.request_union
+                && create.range_end == ALL
+            {
+                accesses.push(Access::of_watch(&create));
+            }
+        }
+        _ => {}
+    }
+    Ok(accesses)
+}
+
+/// Everything that a KV request needs.
+///
+/// # Errors
+/// The request cannot be read.
+pub fn required(step: &Step) -> Result<Vec<Access>> {
+    let request = match step.method {
+        "KV/Range" => Request::RequestRange(step.request.transcode_to()?),
+        "KV/Put" => Request::RequestPut(step.request.transcode_to()?),
+        "KV/DeleteRange" => Request::RequestDeleteRange(step.request.transcode_to()?),
+        "KV/Txn" => Request::RequestTxn(step.request.transcode_to()?),
+        _ => return Ok(Vec::new()),
+    };
+    let txn = api::TxnRequest {
+        success: vec![api::RequestOp {
+            request: Some(request),
+        }],
+        ..Default::default()
+    };
+    let mut accesses = vec![Access::User];
+    unchecked_in(&txn, true, &mut accesses);
+    Ok(accesses)
+}
+
+fn unchecked_in(txn: &api::TxnRequest, is_nested: bool, accesses: &mut Vec<Access>) {
+    let read = |key: &Bytes, end: &Bytes| Access::Read(lowest(key), end.clone());
+    let write = |key: &Bytes, end: &Bytes| Access::Write(lowest(key), end.clone());
+    if is_nested {
+        accesses.extend(txn.compare.iter().map(|it| read(&it.key, &it.range_end)));
+    }
+    for operation in txn.success.iter().chain(&txn.failure) {
+        match &operation.request {
+            Some(Request::RequestTxn(nested)) => unchecked_in(nested, true, accesses),
+            Some(Request::RequestPut(put)) => {
+                accesses.extend(is_nested.then(|| write(&put.key, &Bytes::new())));
+                accesses.extend(put.prev_kv.then(|| read(&put.key, &Bytes::new())));
+                accesses.extend((put.lease != 0).then_some(Access::Lease(put.lease)));
+            }
+            Some(Request::RequestRange(range)) if is_nested => {
+                accesses.push(read(&range.key, &range.range_end));
+            }
+            Some(Request::RequestDeleteRange(delete)) if is_nested => {
+                accesses.push(write(&delete.key, &delete.range_end));
+                accesses.extend(delete.prev_kv.then(|| read(&delete.key, &delete.range_end)));
+            }
+            _ => {}
+        }
+    }
+}
+
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_what_etcd_does_not_check_is_checked_apart() {
+        let txn = |request| api::TxnRequest {
+            failure: vec![api::RequestOp {
+                request: Some(request),
+            }],
+            ..Default::default()
+        };
+        let put = api::PutRequest {
+            key: "a".into(),
+            ..Default::default()
+        };
+        assert_eq!(unchecked(&Step::call("KV/Put", &put)).unwrap(), []);
+        let flat = txn(Request::RequestPut(put));
+        assert_eq!(
+            unchecked(&Step::call("KV/Txn", &flat)).unwrap(),
+            [Access::User]
+        );
+        let nested = Step::call("KV/Txn", &txn(Request::RequestTxn(flat)));
+        let write = Access::Write("a".into(), Bytes::new());
+        assert_eq!(unchecked(&nested).unwrap(), [Access::User, write]);
+    }
 
     #[test]
     fn only_what_newer_releases_answer_otherwise_is_left_out() {

@@ -46,10 +46,12 @@ impl Servers {
             let own = usize::from(member);
             let data = folder.join(format!("{}-{member}", product.name()));
             let mut command = product.command(binary, &data, &members, own);
-            if product == Product::Etcd {
-                // No power is lost in this test.
-                command.push("--unsafe-no-fsync".to_owned());
-            }
+            // No power is lost in this test, and its passwords need no protection.
+            let options = match product {
+                Product::Etcd => ["--unsafe-no-fsync", "--bcrypt-cost=4"],
+                Product::Quorate => ["--set", "quorate.etcd.bcryptCost=4"],
+            };
+            command.extend(options.map(str::to_owned));
             endpoints.push(product.etcd_address(&members[own]).to_owned());
             let variables = bug.map(|bug| ("QUORATE_BUG".to_owned(), bug.to_owned()));
             let variables: Vec<_> = variables.into_iter().collect();

@@ -1,6 +1,9 @@
 //! One of the two stores. Its revisions and leases are translated, so that requests and responses are the same for
 //! both.
 
+mod users;
+
+use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
@@ -10,13 +13,15 @@ use quorate_rpc::proto::etcd as api;
 use tonic::client::Grpc;
 use tonic::codegen::http::uri::PathAndQuery;
 use tonic::transport::{Channel, Endpoint};
-use tonic::{Code, Request, Status};
+use tonic::{Code, Status};
 
 use super::codec::Described;
-use super::step::{Step, WATCH, descriptor, path};
+use super::step::{Caller, NEW_STREAM, Step, WATCH, descriptor, path, with_token};
 use super::view::View;
 use super::watches::{Told, Watches, marker};
+use crate::compare::product::Product;
 use crate::wait::until;
+pub use users::is_denial;
 
 /// How long an answer or an event may take.
 const PATIENCE: Duration = Duration::from_secs(20);
@@ -28,10 +33,16 @@ pub const ALL: &[u8] = b"\0";
 pub struct Side {
     /// Its name in the output.
     pub name: &'static str,
+    /// What it runs.
+    pub product: Product,
     endpoints: Vec<Endpoint>,
     members: Vec<Grpc<Channel>>,
     view: View,
     streams: Vec<Option<Watches>>,
+    /// The token of each watch stream that has a caller.
+    stream_tokens: BTreeMap<usize, Option<String>>,
+    /// The last token of each user.
+    tokens: BTreeMap<String, String>,
     /// The member that acknowledged the last write, and its revision.
     last_write: Option<(usize, i64)>,
 }
@@ -43,6 +54,20 @@ pub enum Answer {
     Given(Vec<DynamicMessage>),
     /// Code and text.
     Refused(String),
+}
+
+impl Answer {
+    /// Code and text of an error, also of one with which a watch is refused.
+    pub fn refusal(&self) -> Option<String> {
+        let messages = match self {
+            Self::Refused(text) => return Some(text.clone()),
+            Self::Given(messages) => messages,
+        };
+        let reason = messages.first()?.get_field_by_name("cancel_reason")?;
+        let reason = reason.as_str().filter(|reason| !reason.is_empty())?;
+        let status = reason.strip_prefix("rpc error: code = ");
+        Some(status.unwrap_or(reason).replacen(" desc = ", ": ", 1))
+    }
 }
 
 impl fmt::Display for Answer {
@@ -70,16 +95,23 @@ impl Side {
     ///
     /// # Errors
     /// One is no address, or does not answer.
-    pub async fn connect(name: &'static str, endpoints: &[String]) -> Result<Self> {
+    pub async fn connect(
+        name: &'static str,
+        product: Product,
+        endpoints: &[String],
+    ) -> Result<Self> {
         let members = endpoints.iter();
         let members = members.map(|address| Endpoint::from_shared(format!("http://{address}")));
         let members: Vec<Endpoint> = members.collect::<Result<_, _>>()?;
         let side = Self {
             name,
+            product,
             members: members.iter().map(connection).collect(),
             endpoints: members,
             view: View::default(),
             streams: Vec::new(),
+            stream_tokens: BTreeMap::new(),
+            tokens: BTreeMap::new(),
             last_write: None,
         };
         let delete = api::DeleteRangeRequest {
@@ -97,7 +129,7 @@ impl Side {
         Ok(side)
     }
 
-    /// Deletes every lease, every key and the history, so that the store is as good as new.
+    /// Deletes users, roles, leases, keys and the history, so that the store is as good as new.
     ///
     /// # Errors
     /// A request fails.
@@ -106,6 +138,8 @@ impl Side {
         self.last_write = None;
         self.streams = Vec::new();
         self.streams.resize_with(streams, || None);
+        self.stream_tokens.clear();
+        self.reset_users().await?;
         let leases = api::LeaseLeasesRequest {};
         let leases: api::LeaseLeasesResponse = self.must("Lease/LeaseLeases", &leases).await?;
         for lease in leases.leases {
@@ -135,7 +169,7 @@ impl Side {
             physical: true,
         };
         let _: api::CompactionResponse = self.must("KV/Compact", &compact).await?;
-        self.view = View::at(header.revision);
+        self.view = View::at(header.revision).with_auth_revision(self.auth_status().await?.1);
         Ok(())
     }
 
@@ -173,7 +207,7 @@ impl Side {
         request: &impl prost::Message,
     ) -> Result<T> {
         let step = Step::call(method, request);
-        let answer = self.ask(0, method, step.request.clone()).await;
+        let answer = self.ask(0, method, self.view.request(&step.request)).await;
         let answer = answer.with_context(|| format!("{}: {step}", self.name))?;
         Ok(self.view.answer(answer).transcode_to()?)
     }
@@ -181,7 +215,7 @@ impl Side {
     /// Carries out a step; its number chooses the member.
     pub async fn take(&mut self, number: usize, step: &Step) -> Answer {
         let answered = match step.method {
-            WATCH => self.control(step).await,
+            WATCH if step.stream != NEW_STREAM => self.control(step).await,
             _ => self.call(number, step).await.map(|answer| vec![answer]),
         };
         answered.map_or_else(Answer::from, Answer::Given)
@@ -196,7 +230,12 @@ impl Side {
             self.catch_up(number).await?;
         }
         let request = self.view.request(&step.request);
-        let answer = self.ask(number, step.method, request).await?;
+        let token = self.token(step.caller);
+        let answer = self
+            .ask_with(token.as_deref(), number, step.method, request)
+            .await?;
+        let noted = self.note_auth(step, &answer).await;
+        noted.map_err(|error| Status::internal(format!("{error:#}")))?;
         self.note_write(number % self.members.len(), step, &answer);
         if step.method == "Lease/LeaseGrant"
             && !step.request.has_field_by_name("ID")
@@ -248,6 +287,18 @@ impl Side {
         method: &'static str,
         request: DynamicMessage,
     ) -> Result<DynamicMessage, Status> {
+        let token = self.token(Caller::Observer);
+        self.ask_with(token.as_deref(), number, method, request)
+            .await
+    }
+
+    async fn ask_with(
+        &self,
+        token: Option<&str>,
+        number: usize,
+        method: &'static str,
+        request: DynamicMessage,
+    ) -> Result<DynamicMessage, Status> {
         let mut member = self.members[number % self.members.len()].clone();
         let described = descriptor(method);
         let path = path_of(method)?;
@@ -256,10 +307,12 @@ impl Side {
             let ready = member.ready().await;
             ready.map_err(|error| Status::unavailable(format!("no connection: {error}")))?;
             if !described.is_server_streaming() {
-                let answer = member.unary(Request::new(request), path, codec).await?;
+                let answer = member
+                    .unary(with_token(request, token)?, path, codec)
+                    .await?;
                 return Ok(answer.into_inner());
             }
-            let request = Request::new(tokio_stream::once(request));
+            let request = with_token(tokio_stream::once(request), token)?;
             let mut answers = member.streaming(request, path, codec).await?.into_inner();
             let first = answers.message().await?;
             first.ok_or_else(|| Status::unavailable("the stream ended without an answer"))
@@ -270,6 +323,7 @@ impl Side {
     /// Sends a message over a watch stream. Returns all responses but events.
     async fn control(&mut self, step: &Step) -> Result<Vec<DynamicMessage>, Status> {
         self.catch_up(step.stream).await?;
+        let token = self.stream_token(step.stream).flatten();
         let watches = match &mut self.streams[step.stream] {
             Some(watches) => {
                 watches.send(marker())?;
@@ -279,7 +333,12 @@ impl Side {
                 // Each stream has another member and its own connection, because unread messages would block everything
                 // else on a shared one.
                 let member = &self.endpoints[step.stream % self.endpoints.len()];
-                let opened = Watches::open(connection(member), path_of(WATCH)?, [marker()]);
+                let opened = Watches::open(
+                    connection(member),
+                    path_of(WATCH)?,
+                    token.as_deref(),
+                    [marker()],
+                );
                 place.insert(in_time(opened).await?)
             }
         };
@@ -302,6 +361,31 @@ impl Side {
         }
     }
 
+    /// Whether a watch or its whole stream ends within `PATIENCE`.
+    pub async fn ends(&mut self, stream: usize, watch: i64) -> bool {
+        let Some(watches) = &mut self.streams[stream] else {
+            return false;
+        };
+        let ended = in_time(watches.until_told(&self.view, watch, i64::MAX)).await;
+        ended.err().is_none_or(|status| is_denial(status.message()))
+    }
+
+    /// The token with which a watch stream is opened, if it has a caller.
+    pub fn stream_token(&self, stream: usize) -> Option<Option<String>> {
+        self.stream_tokens.get(&stream).cloned()
+    }
+
+    /// Gives a watch stream to a caller.
+    pub fn assign_stream(&mut self, stream: usize, caller: Caller) {
+        self.stream_tokens.insert(stream, self.token(caller));
+    }
+
+    /// Closes a watch stream and forgets its events.
+    pub fn close_stream(&mut self, stream: usize) {
+        self.streams[stream] = None;
+        self.stream_tokens.remove(&stream);
+    }
+
     /// The events of a watch that were read so far.
     pub fn told(&self, stream: usize, watch: i64) -> &[Told] {
         let watches = self.streams[stream].as_ref();
@@ -319,6 +403,7 @@ fn reads_one_member(step: &Step) -> bool {
         "Maintenance/HashKV",
         "Lease/LeaseKeepAlive",
         "Auth/AuthStatus",
+        WATCH,
     ];
     from_own.contains(&step.method) || step.to_string().contains("serializable:true")
 }

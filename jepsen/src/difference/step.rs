@@ -5,9 +5,27 @@ use std::fmt;
 use prost::Message;
 use prost_reflect::{DynamicMessage, MethodDescriptor};
 use quorate_rpc::proto::method;
+use tonic::{Request, Status};
 
 /// The watch stream's only method.
 pub const WATCH: &str = "Watch/Watch";
+/// In place of the index of a watch stream: a new one, which is closed after its first response.
+pub const NEW_STREAM: usize = usize::MAX;
+/// The name of the user and of the role that may do everything.
+pub const ROOT: &str = "root";
+
+/// Who sends a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Caller {
+    /// The test itself, which may do everything.
+    Observer,
+    /// A user, with the token of its last login, if it has had one.
+    User(&'static str),
+    /// A client without a token.
+    Anonymous,
+    /// A client with a token that no store has issued.
+    BadToken,
+}
 
 /// A request to an empty store whose revision is 1.
 #[derive(Clone, Debug)]
@@ -18,6 +36,8 @@ pub struct Step {
     pub request: DynamicMessage,
     /// Index of the watch stream, if it is a message for one.
     pub stream: usize,
+    /// Who sends it. A watch stream keeps the token with which it was opened.
+    pub caller: Caller,
 }
 
 impl Step {
@@ -39,7 +59,14 @@ impl Step {
             method,
             request: message,
             stream,
+            caller: Caller::Observer,
         }
+    }
+
+    /// The same request from another caller.
+    #[must_use]
+    pub fn by(self, caller: Caller) -> Self {
+        Self { caller, ..self }
     }
 
     /// Whether it is this message for a watch stream: `create_request`, `cancel_request`, `progress_request`.
@@ -51,11 +78,34 @@ impl Step {
 impl fmt::Display for Step {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} ", self.method)?;
-        if self.method == WATCH {
-            write!(f, "on stream {} ", self.stream)?;
+        match self.caller {
+            Caller::Observer => {}
+            Caller::User(name) => write!(f, "as {name:?} ")?,
+            Caller::Anonymous => write!(f, "without a token ")?,
+            Caller::BadToken => write!(f, "with an invalid token ")?,
+        }
+        match (self.method, self.stream) {
+            (WATCH, NEW_STREAM) => write!(f, "on a new stream ")?,
+            (WATCH, stream) => write!(f, "on stream {stream} ")?,
+            _ => {}
         }
         write!(f, "{}", self.request)
     }
+}
+
+/// A request that carries a token as etcd's clients send it.
+///
+/// # Errors
+/// The token does not fit into a header.
+pub fn with_token<T>(message: T, token: Option<&str>) -> Result<Request<T>, Status> {
+    let mut request = Request::new(message);
+    if let Some(token) = token {
+        let token = token
+            .parse()
+            .map_err(|_| Status::internal("the token is no header value"));
+        request.metadata_mut().insert("token", token?);
+    }
+    Ok(request)
 }
 
 /// The method `Service/Name` of etcd's API.

@@ -1,8 +1,8 @@
 //! Translates requests and responses, so that two stores can be compared.
 //!
 //! A sequence is written for a new store at revision 1. Real stores keep counting across sequences, so revisions are
-//! shifted by an offset. Leases with server-assigned IDs are numbered in order. Cluster and member IDs, terms, hashes
-//! and fields that only newer releases return are removed.
+//! shifted by an offset, and so is the auth revision. Leases with server-assigned IDs are numbered in order. Cluster
+//! and member IDs, terms, hashes, the text of tokens, and fields that only newer releases return are removed.
 
 use prost_reflect::{DynamicMessage, Value};
 
@@ -41,6 +41,8 @@ pub const LAST_WON: i64 = 2_000_000;
 pub struct View {
     /// Its revision at the beginning, less 1.
     offset: i64,
+    /// Its auth revision at the beginning.
+    auth_offset: u64,
     /// Ids of leases that it chose, in order.
     chosen: Vec<i64>,
     /// What [`LAST_WON`] stands for; 0 before the first campaign.
@@ -53,6 +55,15 @@ impl View {
         Self {
             offset: revision - 1,
             ..Self::default()
+        }
+    }
+
+    /// The same, for a store that had this auth revision then.
+    #[must_use]
+    pub fn with_auth_revision(self, auth_offset: u64) -> Self {
+        Self {
+            auth_offset,
+            ..self
         }
     }
 
@@ -99,6 +110,14 @@ impl View {
                 number
             }
         });
+        if let Some(Value::U64(revision)) = message.get_field_by_name_mut("authRevision") {
+            *revision = revision.wrapping_sub(self.auth_offset);
+        }
+        if let Some(Value::String(token)) = message.get_field_by_name_mut("token")
+            && !token.is_empty()
+        {
+            "issued".clone_into(token);
+        }
         tidy(&mut message);
         message
     }

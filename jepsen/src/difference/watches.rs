@@ -12,10 +12,10 @@ use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::client::Grpc;
 use tonic::codegen::http::uri::PathAndQuery;
 use tonic::transport::Channel;
-use tonic::{Request, Status, Streaming};
+use tonic::{Status, Streaming};
 
 use super::codec::Described;
-use super::step::{Step, WATCH, descriptor};
+use super::step::{Step, WATCH, descriptor, with_token};
 use super::view::View;
 use api::watch_request::RequestUnion;
 
@@ -23,10 +23,12 @@ use api::watch_request::RequestUnion;
 const NO_WATCH: i64 = -1;
 /// The id of the [`marker`] watch.
 const MARKER: i64 = 1000;
+/// Its key.
+pub const MARKER_KEY: &str = "marker";
 /// etcd ignores a progress request while a watch is catching up, which takes up to 100 ms.
 const PROGRESS_RETRY: Duration = Duration::from_millis(150);
 
-/// One event of a watch, or its end because history was compacted.
+/// One event of a watch, or its end because history was compacted or a permission has ended.
 #[derive(Clone, Debug)]
 pub struct Told {
     /// Its revision; `i64::MAX` for the end of the watch.
@@ -69,6 +71,8 @@ pub struct Watches {
     requests: UnboundedSender<DynamicMessage>,
     answers: Streaming<DynamicMessage>,
     told: BTreeMap<i64, Vec<Told>>,
+    /// The error with which the stream has ended. tonic returns it only once.
+    error: Option<Status>,
 }
 
 impl Watches {
@@ -80,6 +84,7 @@ impl Watches {
     pub async fn open(
         mut member: Grpc<Channel>,
         path: PathAndQuery,
+        token: Option<&str>,
         first: impl IntoIterator<Item = DynamicMessage>,
     ) -> Result<Self, Status> {
         let (requests, sent) = mpsc::unbounded_channel();
@@ -90,12 +95,13 @@ impl Watches {
         let ready = member.ready().await;
         ready.map_err(|error| Status::unavailable(format!("no connection: {error}")))?;
         let codec = Described(descriptor(WATCH).output());
-        let request = Request::new(UnboundedReceiverStream::new(sent));
+        let request = with_token(UnboundedReceiverStream::new(sent), token)?;
         let answers = member.streaming(request, path, codec).await?.into_inner();
         Ok(Self {
             requests,
             answers,
             told: BTreeMap::new(),
+            error: None,
         })
     }
 
@@ -172,7 +178,11 @@ impl Watches {
 
     /// Reads the next answer, translated to that of a new store, and keeps its events.
     async fn next(&mut self, view: &View) -> Result<(api::WatchResponse, DynamicMessage), Status> {
-        let message = self.answers.message().await?;
+        if let Some(error) = &self.error {
+            return Err(error.clone());
+        }
+        let message = self.answers.message().await;
+        let message = message.inspect_err(|error| self.error = Some(error.clone()))?;
         let message = message.ok_or_else(|| Status::unavailable("the watch stream has ended"))?;
         let message = view.answer(message);
         let answer: api::WatchResponse = message
@@ -203,7 +213,7 @@ impl Watches {
                 ..Told::new(kv.mod_revision, kv.key.clone(), is_delete, message.clone())
             });
         }
-        if answer.compact_revision != 0 {
+        if answer.compact_revision != 0 || !answer.created && !answer.cancel_reason.is_empty() {
             told.push(Told::new(i64::MAX, Bytes::new(), false, message.clone()));
         }
     }
@@ -212,7 +222,7 @@ impl Watches {
 /// The request for a watch that never gets an event. etcd reports progress only on a stream that has a watch.
 pub fn marker() -> DynamicMessage {
     message(RequestUnion::CreateRequest(api::WatchCreateRequest {
-        key: "marker".into(),
+        key: MARKER_KEY.into(),
         watch_id: MARKER,
         ..Default::default()
     }))

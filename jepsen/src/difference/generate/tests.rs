@@ -7,7 +7,22 @@ use super::kv::TOO_LARGE_BYTES;
 use super::*;
 
 const SEEDS: u64 = 150;
-const METHODS: [&str; 20] = [
+const METHODS: [&str; 35] = [
+    "Auth/AuthEnable",
+    "Auth/AuthDisable",
+    "Auth/UserAdd",
+    "Auth/UserGet",
+    "Auth/UserList",
+    "Auth/UserDelete",
+    "Auth/UserChangePassword",
+    "Auth/UserGrantRole",
+    "Auth/UserRevokeRole",
+    "Auth/RoleAdd",
+    "Auth/RoleGet",
+    "Auth/RoleList",
+    "Auth/RoleDelete",
+    "Auth/RoleGrantPermission",
+    "Auth/RoleRevokePermission",
     "Auth/AuthStatus",
     "KV/Range",
     "KV/Put",
@@ -31,7 +46,11 @@ const METHODS: [&str; 20] = [
 ];
 
 fn text(seed: u64) -> Vec<String> {
-    sequence(seed).iter().map(Step::to_string).collect()
+    sequences(seed)
+        .iter()
+        .flatten()
+        .map(Step::to_string)
+        .collect()
 }
 
 #[test]
@@ -87,7 +106,7 @@ fn every_option_of_every_request_is_tried() {
         possible(&descriptor(method).input(), &mut wanted);
     }
     let mut methods = BTreeSet::new();
-    for step in (1..=SEEDS).flat_map(sequence) {
+    for step in (1..=SEEDS).flat_map(sequences).flatten() {
         methods.insert(step.method);
         used(&step.request, &mut found);
     }
@@ -112,7 +131,7 @@ fn puts(request: &api::TxnRequest, keys: &mut BTreeSet<bytes::Bytes>) {
 #[test]
 fn so_few_keys_are_written_that_etcd_sorts_them_alike_each_time() {
     let mut keys = BTreeSet::new();
-    for step in (1..=SEEDS).flat_map(sequence) {
+    for step in (1..=SEEDS).flat_map(sequences).flatten() {
         match step.method {
             "KV/Put" => {
                 let put: api::PutRequest = step.request.transcode_to().unwrap();

@@ -22,6 +22,16 @@ impl Generator {
         self.branches(0, puts)
     }
 
+    /// A transaction with so few keys that a restricted user often has them all.
+    pub(super) fn short_txn(&mut self) -> api::TxnRequest {
+        let (puts, depth) = (self.chance(0.7), DEPTH_MAX - 1);
+        api::TxnRequest {
+            compare: self.some(2, Self::compare),
+            success: vec![self.operation(depth, puts)],
+            failure: self.some(2, |own| own.operation(depth, puts)),
+        }
+    }
+
     /// A transaction. One that puts keys deletes no range without an end.
     fn branches(&mut self, depth: usize, puts: bool) -> api::TxnRequest {
         api::TxnRequest {

@@ -82,6 +82,8 @@ pub struct Cluster {
     client: Client,
     /// Where the logs are.
     logs: PathBuf,
+    /// What all replicas were started with.
+    setup: Setup,
 }
 
 impl Cluster {
@@ -113,7 +115,8 @@ impl Cluster {
             members,
             programs: programs.clone(),
             client,
-            logs: setup.logs.unwrap_or_else(|| folder.to_owned()),
+            logs: setup.logs.clone().unwrap_or_else(|| folder.to_owned()),
+            setup,
         };
         for index in 0..cluster.members.len() {
             cluster.start_member(index)?;
@@ -147,6 +150,11 @@ impl Cluster {
     pub fn etcd_addresses(&self) -> Vec<String> {
         let addresses = self.members.iter().map(Member::etcd_address);
         addresses.map(str::to_owned).collect()
+    }
+
+    /// What all replicas were started with.
+    pub fn setup(&self) -> &Setup {
+        &self.setup
     }
 
     /// How many replicas there are.

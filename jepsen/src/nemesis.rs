@@ -1,6 +1,7 @@
 //! The faults of hosts, networks, disks, clocks and processes.
 
 mod disk;
+mod etcd_member;
 mod foreign;
 mod guest;
 mod nodes;
@@ -20,6 +21,8 @@ pub enum Area {
     Network,
     /// Data nodes and the object store.
     Rows,
+    /// The list of members, through etcd's API.
+    Members,
 }
 
 /// Generates the enum, the list of all kinds, and their names and areas. The comment above a kind is also its text in
@@ -132,12 +135,20 @@ kinds! {
     StoreErrors "store-errors" Rows,
     /// The object store accepts no connections for 4 s.
     StoreGone "store-gone" Rows,
+    /// MemberAdd of a voter, which then starts, and MemberRemove.
+    EtcdVoter "etcd-voter" Members,
+    /// MemberAdd of a learner, MemberPromote, MemberUpdate with a restart on another peer port, and MemberRemove.
+    EtcdLearner "etcd-learner" Members,
 }
 
 impl Kind {
     /// Whether both can surely be in force at once. Some kinds need a leader that answers, others take the leader away.
     pub fn suits(self, other: Kind) -> bool {
-        let spoils = |one: Kind, other: Kind| one.takes_leader() && other.needs_leader();
+        let spoils = |one: Kind, other: Kind| {
+            // There is one spare host.
+            one.takes_leader() && other.needs_leader()
+                || one.area() == Area::Members && other == Kind::Member
+        };
         let excludes = |one: Kind| one.has_requirements() && one != Kind::Latency;
         self == other
             || !(spoils(self, other) || spoils(other, self) || excludes(self) || excludes(other))
@@ -161,6 +172,20 @@ impl Kind {
                 | Kind::Lag
                 | Kind::MidFlush
                 | Kind::MidCompaction
+        )
+    }
+
+    /// Whether it replaces the leader, while a majority keeps working.
+    pub fn replaces_leader(self) -> bool {
+        matches!(
+            self,
+            Kind::Kill
+                | Kind::Pause
+                | Kind::Suspend
+                | Kind::PowerLoss
+                | Kind::Isolate
+                | Kind::Blackhole
+                | Kind::Split
         )
     }
 
@@ -221,6 +246,7 @@ mod tests {
                 Area::Replicas => "replicas",
                 Area::Network => "network",
                 Area::Rows => "rows",
+                Area::Members => "members",
             };
             let text = kind.text().trim().trim_end_matches('.');
             format!("| `{}` | {area} | {text} |\n", kind.name())

@@ -26,7 +26,7 @@ use crate::fault::clock;
 use crate::history::History;
 use crate::interrupted;
 use crate::lab::{ProgramArgs, Programs, planted_bug, scratch};
-use crate::nemesis::{Aim, DISK_SETTINGS, Kind, Rig};
+use crate::nemesis::{Aim, Area, DISK_SETTINGS, Kind, Rig};
 use crate::net::{self, Network, Resolver};
 use crate::rows::{self, Rows};
 use crate::stall::Stall;
@@ -190,8 +190,10 @@ async fn all(
     }
     if kinds.is_empty() {
         kinds = Kind::ALL.to_vec();
-        // An earlier release need not meet the requirements, and its data nodes are never upgraded.
-        kinds.retain(|kind| args.other.is_none() || !kind.has_requirements());
+        // An earlier release need not meet the requirements or have MemberAdd, and its data nodes are never upgraded.
+        kinds.retain(|kind| {
+            args.other.is_none() || !(kind.has_requirements() || kind.area() == Area::Members)
+        });
         kinds.shuffle(&mut rng);
     }
     let mut stage = set_up(args, programs, seed, (folder, logs)).await?;
@@ -199,7 +201,10 @@ async fn all(
     let mut summary = Summary::new(seed);
     let first = match args.together {
         true => choice::together(&kinds),
-        false => kinds.iter().map(|kind| vec![*kind]).collect(),
+        false => kinds
+            .iter()
+            .map(|kind| choice::alone(*kind, &kinds))
+            .collect(),
     };
     for chosen in first {
         summary.add(stage.round(&chosen, Aim::Leader, &mut rng).await?);
@@ -209,7 +214,11 @@ async fn all(
             if summary.was_in_force(*kind) {
                 break;
             }
-            summary.add(stage.round(&[*kind], Aim::Leader, &mut rng).await?);
+            summary.add(
+                stage
+                    .round(&choice::alone(*kind, &kinds), Aim::Leader, &mut rng)
+                    .await?,
+            );
         }
     }
     while started.elapsed() < args.duration {

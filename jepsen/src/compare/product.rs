@@ -251,7 +251,7 @@ impl Product {
 }
 
 /// A connection that its first use opens.
-pub(super) fn channel(address: &str) -> Result<Channel> {
+pub fn channel(address: &str) -> Result<Channel> {
     let options = ChannelOptions {
         keep_alive_interval: KEEP_ALIVE,
         ..ChannelOptions::default()

@@ -1,5 +1,6 @@
 //! A replica that joins the cluster, gets its vote and is removed again while other faults are in force.
 
+use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -7,13 +8,49 @@ use anyhow::{Context, Result};
 use tokio::net::TcpStream;
 
 use crate::cluster::{BASE_PORT, cli, server_args};
-use crate::lab::Programs;
-use crate::net::Network;
 use crate::process::Process;
 use crate::wait::{until, until_within};
 
 /// How long joining and leaving may each take with all attempts, which other faults can disturb.
-const LIMIT: Duration = Duration::from_secs(60);
+pub(super) const LIMIT: Duration = Duration::from_secs(60);
+/// The peer port, as an offset from a replica's first port.
+pub(super) const PEER: u16 = 1;
+
+/// What is needed to run one more replica, on the spare host.
+pub(super) struct Spare {
+    pub(super) quorate: PathBuf,
+    /// Command prefix that runs a program on the host.
+    pub(super) host: Vec<String>,
+    pub(super) ip: Ipv4Addr,
+    pub(super) data: PathBuf,
+    pub(super) log: PathBuf,
+    /// Those of the other replicas, because it may become the leader.
+    pub(super) settings: Vec<(String, String)>,
+    pub(super) variables: Vec<(String, String)>,
+}
+
+impl Spare {
+    /// The address of a port, given as an offset from the client port.
+    pub(super) fn address(&self, offset: u16) -> String {
+        format!("{}:{}", self.ip, BASE_PORT + offset)
+    }
+
+    /// Deletes the data of the last replica.
+    pub(super) fn wipe(&self) -> Result<()> {
+        if self.data.exists() {
+            std::fs::remove_dir_all(&self.data)
+                .with_context(|| format!("cannot empty {}", self.data.display()))?;
+        }
+        Ok(())
+    }
+
+    /// Starts the replica with this peer port.
+    pub(super) fn start(&self, peer: u16) -> Result<Process> {
+        let listen = [0, peer, 2].map(|offset| self.address(offset));
+        let args = server_args(&self.data, listen, &self.settings);
+        Process::start_on(&self.host, &self.quorate, &args, &self.variables, &self.log)
+    }
+}
 
 /// A replica that was started to join.
 pub(super) struct Guest {
@@ -26,36 +63,22 @@ pub(super) struct Guest {
 }
 
 impl Guest {
-    /// Starts it on a host and begins to add it to the cluster. Its data go to `folder`, its log to `logs`.
-    pub(super) async fn arrive(
-        programs: &Programs,
-        network: &Network,
-        host: u8,
-        (folder, logs): (&Path, &Path),
-        endpoints: Vec<String>,
-    ) -> Result<Self> {
-        let data = folder.join("guest");
-        if data.exists() {
-            std::fs::remove_dir_all(&data)
-                .with_context(|| format!("cannot empty {}", data.display()))?;
-        }
-        let at = |offset: u16| format!("{}:{}", network.address(host), BASE_PORT + offset);
-        let settings = [("quorate.peer.insecure".to_owned(), "true".to_owned())];
-        let args = server_args(&data, [at(0), at(1), at(2)], &settings);
-        let log = logs.join("guest.log");
-        let process = Process::start_on(&network.on(host), &programs.quorate, &args, &[], &log)?;
-        let client = at(0);
+    /// Starts it and begins to add it to the cluster.
+    pub(super) async fn arrive(spare: Spare, endpoints: Vec<String>) -> Result<Self> {
+        spare.wipe()?;
+        let process = spare.start(PEER)?;
+        let client = spare.address(0);
         until("the new replica listens", async || {
             Ok(TcpStream::connect(&client).await.ok())
         })
         .await?;
-        let member = format!("{}={client}", at(1));
+        let member = format!("{}={client}", spare.address(PEER));
         let add = ["member", "add", &member].map(str::to_owned);
         let variables = [("QUORATE_ENDPOINTS".to_owned(), endpoints.join(","))];
         Ok(Self {
-            _joining: Process::start(&programs.quorate, &add, &variables, &log)?,
+            _joining: Process::start(&spare.quorate, &add, &variables, &spare.log)?,
             process,
-            quorate: programs.quorate.clone(),
+            quorate: spare.quorate,
             endpoints,
             member,
         })

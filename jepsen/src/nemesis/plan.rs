@@ -9,6 +9,7 @@ use rand::seq::SliceRandom;
 
 use super::Kind;
 use super::disk::Trouble;
+use super::etcd_member::Joining;
 use super::nodes::Work;
 use crate::net::{CLIENTS, Cut, away, both, ring};
 
@@ -65,6 +66,8 @@ pub enum Act {
     Restart(usize),
     /// One more replica joins and leaves.
     Member,
+    /// The same through etcd's API.
+    EtcdMember(Joining),
     /// The wall clock of a replica jumps.
     Clock(usize),
     /// The wall clock of a replica gains this many thousandths.
@@ -117,13 +120,15 @@ pub struct Fault {
 }
 
 impl Fault {
-    /// Faults begin in the order of their rank. Those that take long to begin come first. A data node to be killed
-    /// during its work comes last, because its work would end meanwhile.
+    /// Faults begin in the order of their rank. Those that take long to begin come first. Changes of members follow
+    /// the faults that they must meet. A data node to be killed during its work comes last, because its work would end
+    /// meanwhile.
     pub fn rank(&self) -> u8 {
         match self.act {
             Act::Lag(_) => 0,
             Act::Cut(_) | Act::Wire(..) | Act::Latency(_) => 1,
-            Act::KillNodeAt(_) => 3,
+            Act::EtcdMember(_) => 3,
+            Act::KillNodeAt(_) => 4,
             _ => 2,
         }
     }
@@ -151,6 +156,8 @@ pub fn plan(kind: Kind, aim: Aim, view: View, rng: &mut StdRng) -> Fault {
         Kind::Restart => Act::Restart(target),
         Kind::Transfer => Act::Transfer,
         Kind::Member => Act::Member,
+        Kind::EtcdVoter => Act::EtcdMember(Joining::Voter),
+        Kind::EtcdLearner => Act::EtcdMember(Joining::Learner),
         Kind::Clock => Act::Clock(target),
         Kind::Drift => {
             let gains = rng.random_bool(0.5);
@@ -236,7 +243,7 @@ pub fn plan(kind: Kind, aim: Aim, view: View, rng: &mut StdRng) -> Fault {
         (_, Kind::KillAll | Kind::Blackout | Kind::Rolling) => "all replicas".to_owned(),
         (_, Kind::MidFlush | Kind::MidCompaction) => "a busy data node".to_owned(),
         (_, Kind::StoreSlow | Kind::StoreErrors | Kind::StoreGone) => "object store".to_owned(),
-        (_, Kind::Member) => "one more replica".to_owned(),
+        (Act::Member | Act::EtcdMember(_), _) => "one more replica".to_owned(),
         (_, Kind::Ring) => "all hosts".to_owned(),
         (_, Kind::Transfer) => format!("replica {} (leader)", view.leader + 1),
         _ => format!("replica {} ({role})", target + 1),

@@ -16,7 +16,8 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result};
 use tokio::net::TcpStream;
 
-use super::guest::Guest;
+use super::etcd_member::EtcdMember;
+use super::guest::{Guest, Spare};
 use super::nodes::Nodes;
 use super::plan::{Act, host};
 use super::{Fault, disk};
@@ -42,6 +43,8 @@ const YEAR_SECONDS: i64 = 365 * 86_400;
 const CLOCK_ERROR: i64 = 3;
 /// How far a clock must have drifted, in seconds.
 const DRIFT_MIN: f64 = 0.3;
+/// For how much longer faults stay in force while members are being changed.
+const CHANGES_TIMEOUT: Duration = Duration::from_secs(8);
 /// The command that ends all faults of the object store.
 const STORE_WELL: &str = "faults";
 
@@ -78,6 +81,7 @@ pub struct Rig {
     pub cluster: Cluster,
     nodes: Nodes,
     guest: Option<Guest>,
+    etcd_member: Option<EtcdMember>,
     wire: Option<Wire>,
     takeover: Option<Takeover>,
     broken_link: Option<BrokenLink>,
@@ -125,6 +129,7 @@ impl Rig {
             cluster,
             nodes: started,
             guest: None,
+            etcd_member: None,
             wire: None,
             takeover: None,
             broken_link: None,
@@ -179,6 +184,9 @@ impl Rig {
         }
         if done.is_ok() {
             done = self.hold(faults, hold, &mut ongoing).await;
+        }
+        if let Some(member) = &mut self.etcd_member {
+            member.wait(CHANGES_TIMEOUT).await;
         }
         undoing();
         for (number, fault) in faults.iter().enumerate() {
@@ -330,7 +338,8 @@ impl Rig {
             | Act::Lag(_)
             | Act::Transfer
             | Act::StoreGone
-            | Act::Member => {}
+            | Act::Member
+            | Act::EtcdMember(_) => {}
         }
         Ok(None)
     }
@@ -353,6 +362,19 @@ impl Rig {
     /// The host that has neither a replica nor a data node.
     fn spare_host(&self) -> u8 {
         host(self.cluster.len() + self.nodes.len())
+    }
+
+    fn spare(&self) -> Spare {
+        let setup = self.cluster.setup();
+        Spare {
+            quorate: self.programs.quorate.clone(),
+            host: self.network.on(self.spare_host()),
+            ip: self.network.address(self.spare_host()),
+            data: self.folder.join("guest"),
+            log: self.logs.join("guest.log"),
+            settings: setup.settings.clone(),
+            variables: setup.variables.clone(),
+        }
     }
 
     fn freeze(&self, replica: usize) {

@@ -9,6 +9,18 @@ use crate::nemesis::{Area, Kind};
 /// Of ten random rounds, how many have one fault, and how many have two; the others have three.
 const ONE_OF_TEN: u32 = 5;
 const TWO_OF_TEN: u32 = 3;
+/// The share of random rounds in which members are changed as well.
+const WITH_MEMBERS: f64 = 0.25;
+
+/// A round for one kind. Members are changed while the leader is replaced, if one of `kinds` does that.
+pub(super) fn alone(kind: Kind, kinds: &[Kind]) -> Vec<Kind> {
+    let mut others = kinds
+        .iter()
+        .copied()
+        .filter(|_| kind.area() == Area::Members);
+    let other = others.find(|other| other.replaces_leader());
+    other.into_iter().chain([kind]).collect()
+}
 
 /// One kind, or several of different areas that can be in force together.
 pub(super) fn random(kinds: &[Kind], rng: &mut StdRng) -> Vec<Kind> {
@@ -20,9 +32,13 @@ pub(super) fn random(kinds: &[Kind], rng: &mut StdRng) -> Vec<Kind> {
     let mut areas = vec![Area::Replicas, Area::Network, Area::Rows];
     areas.shuffle(rng);
     let mut chosen: Vec<Kind> = Vec::new();
-    for area in areas {
-        if chosen.len() == many {
-            break;
+    for area in areas.into_iter().chain([Area::Members]) {
+        let is_wanted = match area {
+            Area::Members => chosen.is_empty() || rng.random_bool(WITH_MEMBERS),
+            _ => chosen.len() < many,
+        };
+        if !is_wanted {
+            continue;
         }
         let fits =
             |kind: &&Kind| kind.area() == area && chosen.iter().all(|other| kind.suits(*other));
@@ -44,16 +60,23 @@ pub(super) fn together(kinds: &[Kind]) -> Vec<Vec<Kind>> {
         (kind.area(), kind.takes_leader(), partners)
     });
     for kind in left {
-        let room = rounds.iter_mut().find(|round| {
+        let rooms = rounds.iter_mut().filter(|round| {
             let fits = |other: &Kind| other.area() != kind.area() && kind.suits(*other);
             !kind.has_requirements() && !round[0].has_requirements() && round.iter().all(fits)
         });
+        // Members are changed while the leader is replaced, and a majority remains to change them.
+        let room = rooms.min_by_key(|round| kind.area() == Area::Members && !is_failover(round));
         match room {
             Some(round) => round.push(kind),
             None => rounds.push(vec![kind]),
         }
     }
     rounds
+}
+
+fn is_failover(round: &[Kind]) -> bool {
+    let mut taking = round.iter().filter(|kind| kind.takes_leader()).peekable();
+    taking.peek().is_some() && taking.all(|kind| kind.replaces_leader())
 }
 
 #[cfg(test)]
@@ -65,7 +88,7 @@ mod tests {
     #[test]
     fn only_faults_of_different_areas_that_suit_each_other_come_together() {
         let mut rng = StdRng::seed_from_u64(3);
-        let mut counts = [0; 4];
+        let (mut counts, mut with_members) = ([0; 4], 0);
         for _ in 0..1000 {
             let chosen = random(&Kind::ALL, &mut rng);
             let mut areas: Vec<Area> = chosen.iter().map(|kind| kind.area()).collect();
@@ -74,9 +97,23 @@ mod tests {
             assert_eq!(areas.len(), chosen.len());
             let suits = |kind: &Kind| chosen.iter().all(|other| kind.suits(*other));
             assert!(chosen.iter().all(suits), "{chosen:?}");
-            counts[chosen.len()] += 1;
+            let members = areas.contains(&Area::Members);
+            counts[chosen.len() - usize::from(members)] += 1;
+            with_members += u32::from(members);
         }
         assert!(counts[0] == 0 && counts[1] > 400 && counts[2] > 200 && counts[3] > 100);
+        assert!((150..300).contains(&with_members), "{with_members}");
+    }
+
+    #[test]
+    fn members_are_changed_while_the_leader_is_replaced() {
+        let rounds = together(&Kind::ALL);
+        for kind in [Kind::EtcdVoter, Kind::EtcdLearner] {
+            let round = rounds.iter().find(|round| round.contains(&kind));
+            assert!(round.is_some_and(|round| is_failover(round)), "{round:?}");
+            assert_eq!(alone(kind, &Kind::ALL), [Kind::Kill, kind]);
+        }
+        assert_eq!(alone(Kind::Ring, &Kind::ALL), [Kind::Ring]);
     }
 
     #[test]

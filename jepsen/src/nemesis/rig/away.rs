@@ -142,6 +142,15 @@ impl Rig {
                     .map(|node| format!("node {node} joined and left"))
                     .map_err(|error| format!("{error:#}")))
             }
+            Act::EtcdMember(_) => {
+                let Some(member) = self.etcd_member.take() else {
+                    return Ok(begun.told);
+                };
+                Ok(member.finish().await.unwrap_or_else(|violation| {
+                    self.violations.push(violation);
+                    begun.told
+                }))
+            }
             Act::Lag(replica) => {
                 let member = self.cluster.member(*replica);
                 let installed = until_within(BACK_TIMEOUT, "a snapshot", async || {

@@ -10,6 +10,7 @@ use quorate_rpc::proto::quorate::collection::collections_client::CollectionsClie
 use super::{JUMP_SECONDS, Ongoing, Rig, YEAR_SECONDS, listed};
 use crate::cluster::Cluster;
 use crate::nemesis::disk;
+use crate::nemesis::etcd_member::EtcdMember;
 use crate::nemesis::guest::Guest;
 use crate::nemesis::nodes::Work;
 use crate::nemesis::plan::Act;
@@ -65,13 +66,14 @@ impl Rig {
                 Err(error) => Ongoing::unproved(&format!("{error:#}")),
             },
             Act::Member => {
-                let host = self.spare_host();
-                let endpoints = self.cluster.addresses();
-                let folders = (self.folder.as_path(), self.logs.as_path());
-                let arrived =
-                    Guest::arrive(&self.programs, &self.network, host, folders, endpoints);
+                let arrived = Guest::arrive(self.spare(), self.cluster.addresses());
                 self.guest = Some(arrived.await?);
                 Ongoing::unproved("it did not join")
+            }
+            Act::EtcdMember(joining) => {
+                let endpoints = self.cluster.etcd_addresses();
+                self.etcd_member = Some(EtcdMember::begin(*joining, self.spare(), &endpoints)?);
+                Ongoing::unproved("the members were not changed")
             }
             Act::Pause(replica) => {
                 self.freeze(*replica);

@@ -4,7 +4,8 @@ groups:
     rules:
       - alert: NoLeader
         expr: etcd_server_has_leader == 0
-        for: 4s
+        # Longer than a member without a leader takes to close its client connections.
+        for: 12s
       - alert: MemberDown
         expr: up == 0
         for: 2s

@@ -12,7 +12,7 @@ from nodes import Nodes, serve_all
 from outcome import run
 from polling import until
 from prometheus import RULES, Prometheus
-from stores import HEALTH
+from stores import ETCD
 
 QUOTA, LARGE_VALUE = 4 << 20, "x" * (32 << 10)
 # More than the longest window of the rules, in seconds.
@@ -125,8 +125,8 @@ SIDE_EFFECTS = {lost_quorum: {"FailedRequests"}}
 
 
 def target_of(node):
-    """Not the client URL, which a member without a leader closes."""
-    return f"{node.host}:{HEALTH}"
+    """The client URL, as with etcd's default flags. It must serve metrics even without a leader."""
+    return f"{node.host}:{ETCD}"
 
 
 def faults_of(node):
@@ -159,14 +159,13 @@ def test(programs, directory):
         members = nodes.cluster("member")
         for node in members:
             node.flags |= {"quota-backend-bytes": QUOTA, "election-timeout": 1000}
-            node.flags["listen-metrics-urls"] = f"http://{target_of(node)}"
             faults_of(node).touch()
             shim = {"LD_PRELOAD": programs.fsfault, "FSFAULT_PREFIX": node.data_dir, "FSFAULT_CTL": faults_of(node)}
             node.options["env"] = {**os.environ, **shim}
         serve_all(members, programs.symlink)
         loads = [stack.enter_context(Load(node)) for node in members]
         targets = [target_of(node) for node in members]
-        prometheus = stack.enter_context(Prometheus(programs.prometheus, directory, f"{next(nodes.hosts)}:{HEALTH}", targets))
+        prometheus = stack.enter_context(Prometheus(programs.prometheus, directory, f"{next(nodes.hosts)}:{ETCD}", targets))
         for fault, expected in FAULTS.items():
             check(Cluster(members, loads, prometheus), fault, expected)
     return True

@@ -111,6 +111,10 @@ def unclean_stop(programs, directory):
         node.kill()
         check_rejected(node, "did not stop cleanly", "Start etcd again")
         assert "did not stop cleanly" in failure(*importing)
+        # A clean stop deletes this file. Deleting it by hand must not pass for one.
+        (preallocated,) = node.data_dir.glob("member/wal/*.tmp")
+        preallocated.unlink()
+        check_rejected(node, "did not stop cleanly")
         node.serve(programs.etcd)
         node.stop()
         output(*importing)

@@ -87,7 +87,7 @@ def cipher_suites(programs, directory):
 
         node.flags["cipher-suites"] = "TLS_NO_SUCH_SUITE"
         error = node.rejection(programs.symlink)
-        assert "cipher suites" in error and "TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256" in error, f"no remedy: {error}"
+        assert "TLS_NO_SUCH_SUITE" in error and "TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256" in error, f"no remedy: {error}"
 
         del node.flags["cipher-suites"]
         node.flags["tls-min-version"] = "TLS1.3"

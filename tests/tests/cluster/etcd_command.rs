@@ -45,9 +45,9 @@ async fn one_member_starts_alone_and_passes_etcds_health_checks() {
         client.put(large.clone()).await.err()
     })
     .await;
-    assert!(
-        rejected.message().contains("would exceed its quota"),
-        "{rejected}"
+    assert_eq!(
+        rejected.message(),
+        "etcdserver: mvcc: database space exceeded"
     );
 
     process.kill().await.unwrap();
@@ -73,12 +73,14 @@ async fn three_members_form_one_cluster_and_never_a_second_one() {
             .member_list(api::MemberListRequest::default())
             .await
             .ok()?;
-        let names: Vec<_> = listed
+        let mut names: Vec<_> = listed
             .into_inner()
             .members
             .into_iter()
             .map(|member| member.name)
             .collect();
+        // The list is ordered by ID, which is a hash.
+        names.sort();
         (names == NAMES).then_some(())
     })
     .await;
@@ -121,7 +123,7 @@ async fn members_with_different_tokens_form_no_cluster() {
 }
 
 #[tokio::test]
-async fn a_directory_with_etcds_data_is_left_unchanged() {
+async fn a_directory_with_a_damaged_etcd_database_is_left_unchanged() {
     let members = Members::new(1);
     let snap = members.data_dir(0).join("member/snap");
     std::fs::create_dir_all(&snap).unwrap();
@@ -129,14 +131,12 @@ async fn a_directory_with_etcds_data_is_left_unchanged() {
     let command = members.command(0, "");
     let output = run(&command.iter().map(String::as_str).collect::<Vec<_>>(), &[]).await;
     assert_eq!(output.status.code(), Some(1), "{output:?}");
-    let import = format!(
-        "quorate migrate etcd --from-file {}",
-        snap.join("db").display()
-    );
+    let error = String::from_utf8_lossy(&output.stderr);
     assert!(
-        String::from_utf8_lossy(&output.stderr).contains(&import),
-        "{output:?}"
+        error.contains("contains etcd's data, which Quorate has not changed"),
+        "{error}"
     );
+    assert_eq!(std::fs::read(snap.join("db")).unwrap(), b"data");
     assert_eq!(std::fs::read_dir(members.data_dir(0)).unwrap().count(), 1);
 }
 

@@ -115,20 +115,13 @@ async fn members_are_known_with_the_addresses_of_their_ports() {
 }
 
 #[tokio::test]
-async fn what_is_done_in_another_way_names_the_command() {
+async fn downgrade_is_rejected_with_the_way_to_roll_back() {
     let cluster = open(1).await;
-    let mut members = ClusterClient::new(connection(&cluster, 0));
-    let add = members.member_add(api::MemberAddRequest::default()).await;
     let mut maintenance = MaintenanceClient::new(connection(&cluster, 0));
     let downgrade = maintenance.downgrade(api::DowngradeRequest::default());
-    for (refusal, instead) in [
-        (add.err(), "quorate member add"),
-        (downgrade.await.err(), "docs/upgrade.md"),
-    ] {
-        let refusal = refusal.unwrap();
-        assert_eq!(refusal.code(), Code::Unimplemented);
-        assert!(refusal.message().contains(instead), "{refusal}");
-    }
+    let refusal = downgrade.await.unwrap_err();
+    assert_eq!(refusal.code(), Code::Unimplemented);
+    assert!(refusal.message().contains("docs/upgrade.md"), "{refusal}");
 }
 
 /// A stream with a watch on a key that nobody changes.

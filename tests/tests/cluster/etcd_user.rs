@@ -65,7 +65,7 @@ pub async fn revoke_token(cluster: &Cluster, operator: &str, name: &str) {
 /// A client of one replica, which sends its token as etcd's client libraries do.
 pub struct User {
     pub channel: Channel,
-    token: String,
+    pub token: String,
 }
 
 impl User {
@@ -264,6 +264,14 @@ pub fn txn_of(operation: Operation) -> api::TxnRequest {
         success: vec![operation],
         ..Default::default()
     }
+}
+
+/// Asserts that etcd's clients are told that they may not.
+#[track_caller]
+pub fn is_denied<T>(answer: Result<T, Status>, what: &str) {
+    let refusal = answer.err().unwrap_or_else(|| panic!("{what} is allowed"));
+    let denied = (Code::PermissionDenied, "etcdserver: permission denied");
+    assert_eq!(told(&refusal), denied, "{what}");
 }
 
 pub fn told(refusal: &Status) -> (Code, &str) {

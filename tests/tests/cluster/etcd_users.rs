@@ -10,7 +10,7 @@ use quorate_rpc::proto::quorate::meta::ListRequest;
 use quorate_rpc::proto::quorate::meta::meta_client::MetaClient;
 use quorate_tests::cluster::{Cluster, Options, http_sent, until};
 use serde_json::json;
-use tonic::{Code, Status};
+use tonic::Code;
 
 use api::election::election_client::ElectionClient;
 use api::election::{CampaignRequest, LeaderRequest, ProclaimRequest, ResignRequest};
@@ -20,7 +20,7 @@ use api::maintenance_client::MaintenanceClient;
 use api::request_op::Request as Operation;
 
 use super::access::{by, switch_on, token};
-use super::etcd_user::{User, put_of, range_of, told, txn_of};
+use super::etcd_user::{User, is_denied, put_of, range_of, told, txn_of};
 
 #[tokio::test]
 async fn a_name_and_a_password_count_at_every_replica_until_the_token_is_revoked() {
@@ -103,13 +103,6 @@ async fn a_name_and_a_password_count_at_every_replica_until_the_token_is_revoked
     assert_eq!(refusal.message(), "etcdserver: invalid auth token");
     let refusal = user.log_in("writer", &password).await.unwrap_err();
     assert_eq!(told(&refusal), WRONG);
-}
-
-/// Asserts that etcd's clients are told that they may not.
-fn is_denied<T>(answer: Result<T, Status>, what: &str) {
-    let refusal = answer.err().unwrap_or_else(|| panic!("{what} is allowed"));
-    let denied = (Code::PermissionDenied, "etcdserver: permission denied");
-    assert_eq!(told(&refusal), denied, "{what}");
 }
 
 /// Takes a lock and is elected by names below `own/`, and by no others.

@@ -52,12 +52,14 @@ async fn leader(members: &Members, asked: usize) -> (usize, u64) {
     .await
 }
 
-/// The names and client URLs that a member lists.
+/// The names and client URLs that a member lists, ordered by name.
 async fn listed(members: &Members, member: usize) -> Option<Vec<(String, Vec<String>)>> {
     let mut cluster = ClusterClient::new(members.channel(member));
     let list = cluster.member_list(api::MemberListRequest::default()).await;
     let list = list.ok()?.into_inner().members.into_iter();
-    Some(list.map(|it| (it.name, it.client_ur_ls)).collect())
+    let mut list: Vec<_> = list.map(|it| (it.name, it.client_ur_ls)).collect();
+    list.sort();
+    Some(list)
 }
 
 #[tokio::test]

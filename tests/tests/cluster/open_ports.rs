@@ -98,7 +98,16 @@ async fn open_ports_admit_only_milvus(has_roles: bool) {
         // Not even an operator's token helps on these ports.
         let mut admin = AdminClient::new(channel);
         let moved = api::MoveLeaderRequest { target_id: 1 };
+        let no_space = api::AlarmRequest {
+            action: api::alarm_request::AlarmAction::Activate.into(),
+            member_id: 1,
+            alarm: api::AlarmType::Nospace.into(),
+        };
         for rejected in [
+            MaintenanceClient::new(etcd.clone())
+                .alarm(by(&token, no_space))
+                .await
+                .err(),
             milvus
                 .gc_control(by(&token, GcControlRequest::default()))
                 .await

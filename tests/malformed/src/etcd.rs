@@ -31,6 +31,7 @@ use tonic::Status;
 use tonic::transport::Channel;
 
 use crate::names::{NOBODYS_IDS, PREFIX};
+use crate::users;
 
 /// What the paths of the methods begin with.
 const SERVICES: &str = "/etcdserverpb.";
@@ -166,6 +167,7 @@ pub(crate) fn tame(path: &str, message: Vec<u8>, rng: &mut StdRng) -> Vec<u8> {
                 }
             });
         }
+        _ if users::is_change(path) => return users::tame(path, &message, rng),
         _ => {}
     }
     match path.strip_prefix(SERVICES) {
@@ -254,7 +256,7 @@ pub(crate) async fn port(replica: Channel, options: &ChannelOptions) -> Option<C
     connect(&address, options).await.ok()
 }
 
-/// Deletes the driver's keys and leases, also those of an earlier run that was cut off.
+/// Deletes the driver's keys, leases, users and roles, also those of an earlier run that was cut off.
 pub(crate) async fn clean(client: &Client, options: &ChannelOptions) -> Result<(), ClientError> {
     for endpoint in client.endpoints() {
         let Ok(replica) = connect(&endpoint, options).await else {
@@ -277,6 +279,7 @@ async fn clean_at(replica: Channel) -> Result<(), Status> {
         ..DeleteRangeRequest::default()
     };
     KvClient::new(replica.clone()).delete_range(all).await?;
+    users::clean(replica.clone()).await?;
     let mut leases = LeaseClient::new(replica);
     for lease in 1..=LEASES {
         let id = NOBODYS_IDS + lease;

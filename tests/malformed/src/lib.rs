@@ -10,6 +10,7 @@ mod methods;
 mod names;
 mod rules;
 mod send;
+mod users;
 mod value;
 
 use std::collections::{BTreeMap, VecDeque};

@@ -44,6 +44,8 @@ const EXCEPTIONS: &[(&str, Reach)] = &[
     ("/quorate.collection.v1.Collections/DropPartition", Own),
     // It forgets the history of everybody's keys.
     ("/etcdserverpb.KV/Compact", Nothing),
+    // With a known action, it could activate NOSPACE, which rejects everybody's puts.
+    ("/etcdserverpb.Maintenance/Alarm", Nothing),
     // It would replace a data node.
     ("/quorate.node.v1.Nodes/Register", Nothing),
     // These are refused unless the clocks jumped.
@@ -92,12 +94,21 @@ mod tests {
             ("/etcdserverpb.Lease/LeaseRevoke", Keys),
             ("/v3lockpb.Lock/Lock", Keys),
             ("/etcdserverpb.KV/Compact", Nothing),
+            ("/etcdserverpb.Maintenance/Alarm", Nothing),
+            ("/etcdserverpb.Cluster/MemberAdd", Nothing),
+            ("/etcdserverpb.Auth/UserDelete", Nothing),
             ("/quorate.admin.v1.Admin/RemoveMember", Nothing),
             ("/quorate.admin.v1.Admin/ImportEtcd", Nothing),
             ("/quorate.peer.v1.Peer/Call", Nothing),
             ("/quorate.peer.v1.Relay/Forward", Nothing),
         ] {
             assert_eq!(reach_of(path), Some(expected), "{path}");
+        }
+        for path in [
+            "/etcdserverpb.Auth/AuthEnable",
+            "/etcdserverpb.Auth/AuthDisable",
+        ] {
+            assert_eq!(reach_of(path), None, "{path}");
         }
     }
 

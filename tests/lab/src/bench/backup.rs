@@ -123,10 +123,7 @@ async fn archive(clients: usize, rounds: u8) -> Result<Archived> {
         Cluster::start(backed_up_to(&url)).await?,
         Cluster::start(encrypted.set("quorate.snapshot.encryptionKeyFile", key)).await?,
     ];
-    let targets = clusters.each_ref().map(|it| Target {
-        endpoints: it.etcd_endpoints(),
-        pids: it.replica_pids(),
-    });
+    let targets = clusters.each_ref().map(Target::of);
     let (mut rates, mut writing) = ([(); 3].map(|()| Vec::new()), Duration::ZERO);
     for target in &targets {
         target.prepare(PATIENCE).await?;

@@ -141,10 +141,7 @@ fn medians(rounds: &[Round], figure: impl Fn(&Round, f64) -> f64) -> BTreeMap<St
 }
 
 async fn measure_rounds(cluster: &Cluster, rounds: u8) -> Result<Vec<Round>> {
-    let target = Target {
-        endpoints: cluster.etcd_endpoints(),
-        pids: cluster.replica_pids(),
-    };
+    let target = Target::of(cluster);
     target.prepare(START_TIMEOUT).await?;
     let assigners = api::assigners(cluster, IN_FLIGHT).await?;
     let mut measured = Vec::new();

@@ -3,6 +3,7 @@
 //! Both clusters have three processes on loopback, without TLS, with their data in adjacent directories. The clients
 //! run the same code and share the CPUs with the servers.
 
+pub mod auth;
 pub mod churn;
 mod cluster;
 pub mod deletions;
@@ -145,7 +146,7 @@ impl Report {
 /// One of them does not start, or does not accept writes.
 pub fn run(options: &Options) -> LocalBoxFuture<'_, Result<Report>> {
     let clusters = &options.clusters;
-    Box::pin(clusters.measure(async move |targets| compare(targets, options).await))
+    Box::pin(clusters.measure(async move |targets| compare(targets, &CASES, options).await))
 }
 
 /// Three replicas in a folder of their own.
@@ -169,13 +170,11 @@ impl Clusters {
         let etcd = Etcd::start(&self.etcd, folder.path())?;
         let cluster = start_quorate(self.binary.as_deref(), folder.path()).await?;
         let targets = [
-            Target {
-                endpoints: cluster.etcd_endpoints(),
-                pids: cluster.replica_pids(),
-            },
+            Target::of(&cluster),
             Target {
                 endpoints: etcd.endpoints(),
                 pids: etcd.pids(),
+                token: None,
             },
         ];
         let compared = compare(&targets).await;
@@ -185,7 +184,7 @@ impl Clusters {
     }
 }
 
-async fn compare(targets: &[Target; 2], options: &Options) -> Result<Report> {
+async fn compare(targets: &[Target; 2], cases: &[Case], options: &Options) -> Result<Report> {
     for target in targets {
         target.prepare(START_TIMEOUT).await?;
     }
@@ -193,7 +192,7 @@ async fn compare(targets: &[Target; 2], options: &Options) -> Result<Report> {
     let time = Duration::from_secs(options.seconds);
     let asked = &options.clients;
     let wanted = |case: &&Case| asked.is_empty() || asked.contains(&case.clients);
-    let cases: Vec<&Case> = CASES.iter().filter(wanted).collect();
+    let cases: Vec<&Case> = cases.iter().filter(wanted).collect();
     let mut rounds: Vec<Vec<[Called; 2]>> = cases.iter().map(|_| Vec::new()).collect();
     for round in 1..=options.rounds {
         quorate_runtime::stderr::tell!("round {round} of {} …", options.rounds);

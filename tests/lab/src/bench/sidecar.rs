@@ -114,6 +114,7 @@ async fn measure(cluster: &Cluster, options: &Options) -> Result<Report> {
     let target = Target {
         endpoints: vec![address.clone()],
         pids: vec![pid],
+        token: None,
     };
     target.prepare(START_TIMEOUT).await?;
 

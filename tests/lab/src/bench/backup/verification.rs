@@ -61,10 +61,7 @@ async fn measure_one(keys: u32) -> Result<Verified> {
         let mut replicas = cluster.replicas();
         Ok(replicas.try_for_each(|it| it.signal(Signal::SIGHUP))?)
     };
-    let target = Target {
-        endpoints: cluster.etcd_endpoints(),
-        pids: cluster.replica_pids(),
-    };
+    let target = Target::of(&cluster);
     target.prepare(PATIENCE).await?;
     wait_until_backed_up(&cluster).await?;
     keys::fill(&target, keys).await?;

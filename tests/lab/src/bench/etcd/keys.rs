@@ -194,7 +194,7 @@ async fn restart(servers: &mut Servers, index: usize, key: u32) -> Result<Durati
     let started = Instant::now();
     while started.elapsed() < RESTART_TIMEOUT {
         let read = async {
-            Member::new(open(&endpoint).await?)
+            Member::new(open(&endpoint).await?, None)
                 .get(name(key))
                 .await
                 .map_err(anyhow::Error::from)

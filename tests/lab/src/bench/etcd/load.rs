@@ -5,8 +5,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use futures::stream::{self, StreamExt, TryStreamExt};
-use quorate_local_cluster::ToolFailure;
+use quorate_local_cluster::{Cluster, ToolFailure};
 use serde::Serialize;
+use tonic::metadata::AsciiMetadataValue;
 
 use super::super::callers::{self, Called, Caller};
 use super::member::{Member, open};
@@ -14,6 +15,8 @@ use super::watchers;
 
 /// Keys written and read.
 const KEYS: usize = 1000;
+/// The range that contains them.
+pub(super) const KEY_RANGE: [&str; 2] = ["bench-", "bench."];
 /// Clients that share their connections.
 pub(super) const CLIENTS_PER_CONNECTION: usize = 10;
 
@@ -56,13 +59,23 @@ impl Caller for Client {
 pub(in crate::bench) struct Target {
     pub(in crate::bench) endpoints: Vec<String>,
     pub(in crate::bench) pids: Vec<u32>,
+    /// The login that the clients send with their puts, gets and transactions.
+    pub(in crate::bench) token: Option<AsciiMetadataValue>,
 }
 
 impl Target {
+    pub(in crate::bench) fn of(cluster: &Cluster) -> Self {
+        Self {
+            endpoints: cluster.etcd_endpoints(),
+            pids: cluster.replica_pids(),
+            token: None,
+        }
+    }
+
     pub(super) async fn connect(&self) -> Result<Vec<Member>> {
         let mut members = Vec::new();
         for endpoint in &self.endpoints {
-            members.push(Member::new(open(endpoint).await?));
+            members.push(Member::new(open(endpoint).await?, self.token.clone()));
         }
         Ok(members)
     }

@@ -11,8 +11,9 @@ use quorate_rpc::proto::etcd::kv_client::KvClient;
 use quorate_rpc::proto::etcd::{
     Compare, PutRequest, RangeRequest, RequestOp, TxnRequest, request_op,
 };
-use tonic::Status;
+use tonic::metadata::AsciiMetadataValue;
 use tonic::transport::Channel;
+use tonic::{Request, Status};
 
 /// Size of a value, bytes.
 const VALUE: &[u8] = &[b'v'; 300];
@@ -32,16 +33,28 @@ pub(super) async fn open(endpoint: &str) -> Result<Channel> {
 
 /// One member.
 #[derive(Clone)]
-pub(super) struct Member(KvClient<Channel>);
+pub(super) struct Member {
+    kv: KvClient<Channel>,
+    token: Option<AsciiMetadataValue>,
+}
 
 impl Member {
-    pub(super) fn new(channel: Channel) -> Self {
-        Self(KvClient::new(channel))
+    pub(super) fn new(channel: Channel, token: Option<AsciiMetadataValue>) -> Self {
+        let kv = KvClient::new(channel);
+        Self { kv, token }
+    }
+
+    fn request<T>(&self, message: T) -> Request<T> {
+        let mut request = Request::new(message);
+        if let Some(token) = &self.token {
+            request.metadata_mut().insert("token", token.clone());
+        }
+        request
     }
 
     /// Writes a key.
     pub(super) async fn put(&mut self, key: String) -> Result<(), Status> {
-        self.0.put(put(key)).await.map(drop)
+        self.kv.put(self.request(put(key))).await.map(drop)
     }
 
     /// Reads a key that is there, linearizably.
@@ -50,7 +63,7 @@ impl Member {
             key: key.into(),
             ..RangeRequest::default()
         };
-        let answer = self.0.range(request).await?.into_inner();
+        let answer = self.kv.range(self.request(request)).await?.into_inner();
         match answer.kvs.is_empty() {
             true => Err(Status::not_found("a key that was written is missing")),
             false => Ok(()),
@@ -74,7 +87,13 @@ impl Member {
             success: vec![put],
             ..TxnRequest::default()
         };
-        match self.0.txn(request).await?.into_inner().succeeded {
+        match self
+            .kv
+            .txn(self.request(request))
+            .await?
+            .into_inner()
+            .succeeded
+        {
             true => Ok(()),
             false => Err(Status::not_found("a key that was written is missing")),
         }

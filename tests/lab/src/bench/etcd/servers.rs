@@ -29,13 +29,11 @@ impl Servers {
 
     pub(super) fn target(&self) -> Target {
         match self {
-            Self::Quorate(cluster) => Target {
-                endpoints: cluster.etcd_endpoints(),
-                pids: cluster.replica_pids(),
-            },
+            Self::Quorate(cluster) => Target::of(cluster),
             Self::Etcd(etcd) => Target {
                 endpoints: etcd.endpoints(),
                 pids: etcd.pids(),
+                token: None,
             },
         }
     }

@@ -6,9 +6,10 @@ use std::time::Duration;
 
 use quorate::answer::{CommandOutput, TableColumn, format_table};
 use quorate::{CliError, Exit};
+use serde_json::{Value, json};
 
 use crate::bench::etcd::{
-    self, Call, Clusters, Options, Report, Side, churn, deletions, keys, milvus,
+    self, Call, Clusters, Options, Report, Side, auth, churn, deletions, keys, milvus,
 };
 
 #[derive(Debug, clap::Args)]
@@ -28,6 +29,9 @@ pub(crate) struct Args {
     /// Run only the measurements with these numbers of clients: 1, 64, 256, or 1000 (watchers)
     #[arg(long, value_delimiter = ',', value_name = "N,…")]
     clients: Vec<u16>,
+    /// Instead of etcd, compare with Quorate: the clients of one cluster log in as a user with a prefix role
+    #[arg(long, conflicts_with_all = ["keys", "deletions", "churn", "segments"])]
+    auth: bool,
     /// Instead, write this many 300-byte keys, and measure memory, restart time and snapshot time
     #[arg(
         long,
@@ -88,14 +92,34 @@ pub(crate) async fn run(args: Args) -> Result<CommandOutput, CliError> {
         let text = text_of_deletions(&report);
         return Ok(CommandOutput::new(&report, text)?.exit_unless(report.holds(), Exit::Failed));
     }
-    let report = etcd::run(&Options {
+    let options = Options {
         clusters,
         rounds: args.rounds,
         seconds: args.seconds,
         clients: args.clients,
-    })
-    .await?;
-    Ok(CommandOutput::new(&report, text_of(&report))?.exit_unless(report.holds(), Exit::Failed))
+    };
+    if args.auth {
+        let report = auth::run(&options).await?;
+        let text = text_of(&report, ["with auth", "without"]);
+        return Ok(CommandOutput::new(&json_of_auth(&report), text)?
+            .exit_unless(report.holds(), Exit::Failed));
+    }
+    let report = etcd::run(&options).await?;
+    let text = text_of(&report, ["quorate", "etcd"]);
+    Ok(CommandOutput::new(&report, text)?.exit_unless(report.holds(), Exit::Failed))
+}
+
+/// The report, with its two sides named after what was compared.
+fn json_of_auth(report: &Report) -> Value {
+    let mut json = json!(report);
+    let results = json["results"].as_array_mut().into_iter().flatten();
+    for result in results.filter_map(Value::as_object_mut) {
+        for (old, new) in [("quorate", "with_auth"), ("etcd", "without_auth")] {
+            let side = result.remove(old).unwrap_or_default();
+            result.insert(new.to_owned(), side);
+        }
+    }
+    json
 }
 
 fn text_of_milvus(report: &milvus::Report) -> String {
@@ -163,7 +187,7 @@ fn text_of_churn(report: &churn::Report) -> String {
     format_table(&columns, rows)
 }
 
-fn text_of(report: &Report) -> String {
+fn text_of(report: &Report, [first, second]: [&str; 2]) -> String {
     let columns = [
         TableColumn::Text("request"),
         TableColumn::Number("clients"),
@@ -206,8 +230,8 @@ fn text_of(report: &Report) -> String {
             format!("{:.1}", result.at_least),
         ];
         [
-            row([call, &clients, "quorate"], ratios, &result.quorate),
-            row(["", "", "etcd"], Default::default(), &result.etcd),
+            row([call, &clients, first], ratios, &result.quorate),
+            row(["", "", second], Default::default(), &result.etcd),
         ]
     });
     let [before, after] = &report.load_average;

@@ -6,8 +6,11 @@
 
 use quorate_admin::{ACTIONS_PAGE_MAX, EVENTS_PAGE_MAX, TOKEN_SECONDS_MAX};
 use quorate_coord::service::limits::*;
+use quorate_etcd::auth::AUTH_BYTES_MAX;
 use quorate_etcd::{COMPARED_KEYS_MAX, QUOTAS_MAX, READ_ROWS_MAX};
-use quorate_etcd_server::{ENTRIES_MAX, IMPORTS_MAX, RANGES_MAX, STREAM_WATCHES_MAX};
+use quorate_etcd_server::{
+    ENTRIES_MAX, IMPORTS_MAX, PASSWORD_BYTES_MAX, RANGES_MAX, STREAM_WATCHES_MAX,
+};
 use quorate_leadership::PART_BYTES_MAX;
 use quorate_leadership::snapshots::SNAPSHOTS_MAX;
 use quorate_meta::command::COMMAND_BYTES_MAX;
@@ -222,6 +225,12 @@ pub static LIMITS: &[Limit] = &[
         QUOTAS_MAX as u64,
         "setting rejected",
     ),
+    bytes(
+        "all etcd users and roles together",
+        AUTH_BYTES_MAX,
+        "rejected; grant prefixes instead of single keys",
+    ),
+    bytes("password of an etcd user", PASSWORD_BYTES_MAX, "rejected"),
     bytes(
         "etcd JSON gateway response, measured as a gRPC message",
         json::etcd::ANSWER_BYTES_MAX,

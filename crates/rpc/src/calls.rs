@@ -84,6 +84,8 @@ pub struct Call {
     pub answers_stream: bool,
     /// It has one answer, which may come only after any time.
     pub may_wait: bool,
+    /// The leader may hand over to another member before it responds.
+    pub may_hand_over: bool,
     /// Where it is over HTTP.
     pub route: Option<Route>,
     /// Where it is at etcd's gateway, without the prefix of all its paths.

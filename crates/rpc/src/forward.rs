@@ -167,7 +167,10 @@ impl ForwardLayer {
             let link = self.shared.links.link(leader).map_err(Failure::Unsent)?;
             link.exchange(call_of(&head, body)).await
         });
-        let answer = self.shared.while_it_leads(leader, timeout, answer).await;
+        let answer = self
+            .shared
+            .while_it_leads(leader, call, timeout, answer)
+            .await;
         message_of(answer.map_err(|failure| failure.status(leader, call.only_reads))?)
     }
 }
@@ -316,7 +319,7 @@ impl Shared {
                 Box::pin(link.send_alone(request)).await
             }
         });
-        self.while_it_leads(leader, timeout, answer)
+        self.while_it_leads(leader, call, timeout, answer)
             .await
             .map_err(|failure| failure.status(leader, call.only_reads))
     }
@@ -326,19 +329,24 @@ impl Shared {
     async fn while_it_leads<T>(
         &self,
         leader: &Leader,
+        call: &Call,
         timeout: Duration,
         answer: Pin<&mut impl Future<Output = Result<T, Failure>>>,
     ) -> Result<T, Failure> {
-        answer_wait::wait_for_answer(timeout, || !self.is_replaced(leader), answer)
-            .await
-            .unwrap_or_else(|given_up| {
-                Err(match given_up {
-                    GivenUp::TimedOut => Failure::TimedOut,
-                    GivenUp::InVain => Failure::Lost(Status::unavailable(
-                        "the leader has changed or stepped down",
-                    )),
-                })
+        answer_wait::wait_for_answer(
+            timeout,
+            || call.may_hand_over || !self.is_replaced(leader),
+            answer,
+        )
+        .await
+        .unwrap_or_else(|given_up| {
+            Err(match given_up {
+                GivenUp::TimedOut => Failure::TimedOut,
+                GivenUp::InVain => Failure::Lost(Status::unavailable(
+                    "the leader has changed or stepped down",
+                )),
             })
+        })
     }
 
     fn is_replaced(&self, leader: &Leader) -> bool {

@@ -46,6 +46,7 @@ pub(super) const fn changes(path: &'static str, open_to: Allowed, on_milvus: OnM
         sends_stream: false,
         answers_stream: false,
         may_wait: false,
+        may_hand_over: false,
         route: None,
         gateway: &[],
     }
@@ -142,6 +143,14 @@ impl Call {
     pub(super) const fn waiting(self) -> Self {
         let may_wait = true;
         Self { may_wait, ..self }
+    }
+
+    /// The leader may hand over before it responds.
+    pub(super) const fn handing_over(self) -> Self {
+        Self {
+            may_hand_over: true,
+            ..self
+        }
     }
 
     /// For the methods of libraries. For all others, the protocol says it.

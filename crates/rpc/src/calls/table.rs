@@ -613,6 +613,7 @@ pub(super) static CALLS: &[Call] = &[
     changes("/etcdserverpb.Cluster/MemberAdd", OPERATOR, UNRELATED)
         .gateway(&["cluster/member/add"]),
     changes("/etcdserverpb.Cluster/MemberRemove", OPERATOR, UNRELATED)
+        .handing_over()
         .gateway(&["cluster/member/remove"]),
     changes("/etcdserverpb.Cluster/MemberUpdate", OPERATOR, UNRELATED)
         .gateway(&["cluster/member/update"]),

@@ -136,7 +136,7 @@ fn a_key_is_put_once_and_not_deleted_beside() {
 #[test]
 fn each_refusal_has_a_number_of_its_own() {
     let known: Vec<_> = (0..100).filter_map(EtcdRefusal::from_u32).collect();
-    assert_eq!(known.len(), 18);
+    assert_eq!(known.len(), 35);
     assert!(
         known
             .iter()

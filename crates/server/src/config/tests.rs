@@ -452,6 +452,9 @@ fn a_key_names_one_setting_and_a_changed_value_is_seen_in_its_own_field() {
         "ops=operator",
         "a/b",
         "a/=7MB",
+        "http://127.0.0.1:7",
+        "TLS1.2",
+        "TLS1.3",
     ];
     let running = Config::default();
     for key in KEYS.iter() {

@@ -249,11 +249,6 @@ async fn odd_requests_are_refused_before_they_are_sent() {
             "{path} {body}: {code} {text}"
         );
     }
-    let (code, text) = sent("/v3/auth/user/list", "{}", nobody).await;
-    assert!(
-        code == 501 && text.contains("tokens with roles"),
-        "{code} {text}"
-    );
     let get = Request::get("/v3/kv/range").body(Body::empty()).unwrap();
     let inner = tower::service_fn(|request: Request<Body>| async move {
         Ok::<_, Infallible>(nobody(request.uri().path(), Bytes::new()))

@@ -206,7 +206,9 @@ fn tls_options_that_would_have_no_effect_are_errors() {
 #[test]
 fn each_url_keeps_its_scheme() {
     let (config, _) = started(
-        "--listen-client-urls https://10.0.0.1:2379,http://localhost:2379,unix:///run/etcd.sock --auto-tls --listen-client-http-urls http://127.0.0.1:2382 --listen-metrics-urls http://127.0.0.1:2381,https://10.0.0.1:2381",
+        "--listen-client-urls https://10.0.0.1:2379,http://localhost:2379,unix:///run/etcd.sock \
+         --auto-tls --listen-client-http-urls http://127.0.0.1:2382 \
+         --listen-metrics-urls http://127.0.0.1:2381,https://10.0.0.1:2381",
         &[],
     );
     let texts = |urls: Vec<crate::config::ListenUrl>| {
@@ -215,9 +217,9 @@ fn each_url_keeps_its_scheme() {
     assert_eq!(
         texts(config.etcd_urls()),
         [
+            "https://10.0.0.1:2379",
             "http://127.0.0.1:2379",
             "http://127.0.0.1:2382",
-            "https://10.0.0.1:2379",
             "unix:///run/etcd.sock"
         ]
     );

@@ -60,9 +60,10 @@ async fn errors_and_deadlines_keep_their_status_with_roles_off_and_on() {
         user.lock("lock", 0).await.unwrap();
         let address = cluster.ports(0).etcd();
         let headers = format!("authorization: {token}\r\ngrpc-timeout: 1S\r\n");
-        for (request, status, code) in
-            [("POST /v3/lock/lock", 504, 4), ("POST /v3/nothing", 404, 5)]
-        {
+        for (request, status, text) in [
+            ("POST /v3/lock/lock", 504, r#""code":4"#),
+            ("POST /v3/nothing", 404, "\r\n\r\nNot Found\n"),
+        ] {
             let response = http_sent(address, request, &headers, r#"{"name": "bG9jaw=="}"#)
                 .await
                 .unwrap();
@@ -70,10 +71,7 @@ async fn errors_and_deadlines_keep_their_status_with_roles_off_and_on() {
                 response.starts_with(&format!("HTTP/1.1 {status}")),
                 "{response}"
             );
-            assert!(
-                response.contains(&format!(r#""code":{code}"#)),
-                "{response}"
-            );
+            assert!(response.contains(text), "{response}");
         }
     }
 }

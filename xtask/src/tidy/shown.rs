@@ -21,7 +21,7 @@ const MARKS: [&str; 2] = ["// Rule ", "// Rules "];
 /// Names of tests have at least this many words.
 const WORDS_MIN: usize = 4;
 /// Beginnings of the names of metrics, which can be as long.
-const METRICS: [&str; 4] = ["quorate_", "milvus_", "etcd_", "grpc_"];
+const METRICS: [&str; 5] = ["quorate_", "milvus_", "etcd_", "grpc_", "process_"];
 
 pub(super) fn check(tree: &Tree, findings: &mut Vec<Finding>) {
     check_names(tree, findings);

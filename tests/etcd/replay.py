@@ -22,7 +22,7 @@ import time
 import grpc
 from google.protobuf import descriptor_pb2, descriptor_pool, json_format, message_factory
 
-PACKAGES = ("mvccpb", "etcdserverpb")
+PACKAGES = ("authpb", "mvccpb", "etcdserverpb")
 REVISIONS = ("revision", "create_revision", "mod_revision", "start_revision", "compact_revision")
 LEASES = ("lease", "ID")
 OWN = ("cluster_id", "member_id", "raft_term")

@@ -48,10 +48,11 @@ impl Servers {
             let mut command = product.command(binary, &data, &members, own);
             // No power is lost in this test, and its passwords need no protection.
             let options = match product {
-                Product::Etcd => ["--unsafe-no-fsync", "--bcrypt-cost=4"],
-                Product::Quorate => ["--set", "quorate.etcd.bcryptCost=4"],
+                // With several uncommitted changes, etcd 3.5.16 can read an outdated user from its buffer.
+                Product::Etcd => "--unsafe-no-fsync --bcrypt-cost=4 --backend-batch-limit=1",
+                Product::Quorate => "--set quorate.etcd.bcryptCost=4",
             };
-            command.extend(options.map(str::to_owned));
+            command.extend(options.split(' ').map(str::to_owned));
             endpoints.push(product.etcd_address(&members[own]).to_owned());
             let variables = bug.map(|bug| ("QUORATE_BUG".to_owned(), bug.to_owned()));
             let variables: Vec<_> = variables.into_iter().collect();

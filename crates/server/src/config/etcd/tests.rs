@@ -225,7 +225,7 @@ fn each_url_keeps_its_scheme() {
     );
     assert_eq!(
         texts(config.health_urls()),
-        ["http://127.0.0.1:2381", "https://10.0.0.1:2381"]
+        ["https://10.0.0.1:2381", "http://127.0.0.1:2381"]
     );
     assert_eq!(config.attributes().etcd_url, "https://10.0.0.1:2379");
 }

@@ -244,13 +244,14 @@ members() {
 
 # Only requests that change no member: tests/etcd-command has the others.
 member_errors() {
-    local listed ETCDCTL_ENDPOINTS=${ETCDCTL_ENDPOINTS%%,*}
+    local listed url ETCDCTL_ENDPOINTS=${ETCDCTL_ENDPOINTS%%,*}
     export ETCDCTL_ENDPOINTS
-    # etcd rejects every change until a member has been connected to the others for 5 s.
-    is_settled() { [[ $("$ETCDCTL" member remove 1234 2>&1) == *"member not found"* ]]; }
-    until_true "members can be changed" is_settled
     listed=$("$ETCDCTL" member list | sed -n 1p)
-    ctl member add again --peer-urls="$(cut -d, -f4 <<<"$listed" | tr -d ' ')"
+    url=$(cut -d, -f4 <<<"$listed" | tr -d ' ')
+    # etcd rejects MemberAdd as unhealthy until a member has been connected to the others for 5 s.
+    is_settled() { [[ $("$ETCDCTL" member add again --peer-urls="$url" 2>&1) != *"unhealthy cluster"* ]]; }
+    until_true "members can be added" is_settled
+    ctl member add again --peer-urls="$url"
     ctl member promote "${listed%%,*}" | sed 's/^\(. etcdctl member promote\) .*/\1 ID/'
     ctl member promote 1234
     ctl member remove 1234
@@ -334,11 +335,12 @@ start_etcd() {
     local net n all=
     net=$(own_network)
     for n in 1 2 3; do all=$all,etcd-$n=http://$net.$n:2380; done
+    # With several uncommitted changes, etcd 3.5.16 can read an outdated user from its buffer.
     for n in 1 2 3; do
         start "etcd-$n" "$ETCD" --name "etcd-$n" --data-dir "$ROOT/etcd-$n" --logger zap --log-level warn \
             --listen-client-urls "http://$net.$n:2379" --advertise-client-urls "http://$net.$n:2379" \
             --listen-peer-urls "http://$net.$n:2380" --initial-advertise-peer-urls "http://$net.$n:2380" \
-            --initial-cluster "${all#,}"
+            --initial-cluster "${all#,}" --backend-batch-limit=1
     done
     MEMBERS=$net.1:2379,$net.2:2379,$net.3:2379
 }

@@ -22,7 +22,7 @@ pub enum MemberError {
          then stop it with SIGTERM or use a snapshot from `etcdctl snapshot save`"
     )]
     BehindWal,
-    /// There is no WAL to compare with.
+    /// The WAL is missing.
     #[error(
         "etcd's WAL is missing, so its database may lack the last writes. Pass etcd's --wal-dir, \
          or restore the database with `etcdutl snapshot restore --skip-hash-check`"
@@ -91,7 +91,7 @@ impl StoppedMember {
     /// end with writes that were in flight. etcd has not applied them, and so has not acknowledged them.
     ///
     /// # Errors
-    /// It has not, or there is no WAL.
+    /// The database is behind the WAL, or the WAL is missing.
     pub fn check_wal(&self) -> Result<(), MemberError> {
         match &self.wal {
             None => Err(MemberError::NoWal),

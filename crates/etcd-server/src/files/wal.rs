@@ -188,7 +188,7 @@ pub(super) fn files(directory: &Path) -> io::Result<Vec<(PathBuf, u64)>> {
     Ok(files)
 }
 
-/// Reads the files that can have entries after the index `applied`. `None` if there is no WAL.
+/// Reads the files that can have entries after the index `applied`. Returns `None` if the WAL is missing.
 pub(super) fn summarize(directory: &Path, applied: u64) -> io::Result<Option<Summary>> {
     let files = files(directory)?;
     if files.is_empty() {

@@ -35,7 +35,7 @@ const URLS_MAX: usize = 8;
 pub(crate) struct PeerUrls(Vec<Url>);
 
 impl PeerUrls {
-    /// `None` if there is no URL, or one is invalid.
+    /// Returns `None` if the list is empty or a URL is invalid.
     pub(crate) fn parse(urls: &[impl AsRef<str>]) -> Option<Self> {
         let parse = |text: &str| {
             text.parse::<Url>().ok().filter(|url| {

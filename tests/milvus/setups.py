@@ -37,6 +37,9 @@ QUICK_GC = {
     "dataCoord.compaction.enableAutoCompaction": False,
 }
 
+# Dropped segments stay, and a growing segment gets its first binlogs after 3,000 rows.
+FIXTURE = {"dataCoord.compaction.enableAutoCompaction": False, "dataNode.segment.insertBufSize": 128 * 1024}
+
 STALLED = {
     f"stalled-{store.name}-{members}": Setup(
         f"Milvus on {members} × {store.name}", store, STANDALONE, False, SHORT_SESSIONS, members
@@ -84,6 +87,7 @@ SETUPS = {
         FOLLOW,
         replica_settings={**QUICK_GC, "quorate.gc.condemnGrace": 1},
     ),
+    "doctor-fixture": Setup("Milvus on etcd, recorded", Etcd, STANDALONE, False, {**MANY_SEGMENTS, **FIXTURE}, 1),
     "etcd": Setup("Milvus on etcd", Etcd, STANDALONE, False, {}),
     "datacoords": Setup(
         "a cluster of Milvus with its own two DataCoords",

@@ -14,6 +14,7 @@ COLLECTIONS = "root-coord/database/collection-info/"
 SEGMENTS = "datacoord-meta/s/"
 BINLOGS = "datacoord-meta/binlog/"
 CHECKPOINTS = "datacoord-meta/channel-cp/"
+WATCHES = "channelwatch/"
 INDEXES = "field-index/"
 BUILDS = "segment-index/"
 # RootCoord's timestamp bound, in big-endian Unix nanoseconds. The doctor takes it as the current time.
@@ -52,6 +53,10 @@ def encoded(data):
     return base64.b64encode(data).decode()
 
 
+def decoded(text):
+    return base64.b64decode(text)
+
+
 def encoded_key(key):
     return encoded(posixpath.normpath(ROOT + key).encode())
 
@@ -69,8 +74,8 @@ class Metadata:
         start = (ROOT + prefix).encode()
         found = self.request("kv/range", key=encoded(start), range_end=encoded(start + b"\xff"))
         return {
-            base64.b64decode(each["key"]).decode().removeprefix(ROOT): Entry(
-                base64.b64decode(each.get("value", "")), int(each["mod_revision"]), each.get("lease")
+            decoded(each["key"]).decode().removeprefix(ROOT): Entry(
+                decoded(each.get("value", "")), int(each["mod_revision"]), each.get("lease")
             )
             for each in found.get("kvs", [])
         }
@@ -81,7 +86,7 @@ class Metadata:
     def read(self, key):
         """None if there is no such key."""
         found = self.request("kv/range", key=encoded_key(key)).get("kvs")
-        return base64.b64decode(found[0].get("value", "")) if found else None
+        return decoded(found[0].get("value", "")) if found else None
 
     def write(self, key, value):
         """None deletes the key."""
@@ -96,6 +101,10 @@ class Metadata:
     def collection_key(self, collection):
         (key,) = (key for key in self.values(COLLECTIONS) if key.endswith(f"/{collection}"))
         return key
+
+    def has_all_checkpoints(self):
+        channels = {posixpath.basename(key) for key in self.values(WATCHES)}
+        return channels <= {posixpath.basename(key) for key in self.values(CHECKPOINTS)}
 
     def end_sessions(self):
         """Revokes the leases of a killed Milvus, whose expiry would change the revision later."""
@@ -112,4 +121,4 @@ class Metadata:
         url = f"http://{self.store.hosts[0]}:{ETCD}/v3/maintenance/snapshot"
         with urllib.request.urlopen(url, b"{}", PATIENCE) as chunks, open(path, "wb") as file:
             for chunk in chunks:
-                file.write(base64.b64decode(json.loads(chunk)["result"]["blob"]))
+                file.write(decoded(json.loads(chunk)["result"]["blob"]))

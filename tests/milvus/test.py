@@ -16,6 +16,7 @@ import host_loss
 import network
 from backup import back_up_and_restore
 from doctor import examine_datacoord, examine_milvus
+from doctor_fixture import record
 from faults import OF_DATA_NODE, OF_DATACOORD, of_leader
 from handoff import delete_before_handoff
 from lost_disks import lose_disks
@@ -46,6 +47,8 @@ PARTS += ["stalled-disks", "store-faults", "standalone-faults", "cluster-faults"
 PARTS += [*host_loss.PARTS, "host-loss-own-clients"]
 # Steps that run only when they are asked for. They show that the recorded answers are right.
 MORE_PARTS = ["etcd", "etcd" + S3, "datacoords"]
+# Rewrites the fixture in tests/data.
+MORE_PARTS += ["doctor-fixture" + S3]
 
 # Seconds for which a leader is frozen that is the DataCoord. Milvus's sessions in the cluster must outlast it.
 FROZEN = 5
@@ -172,6 +175,7 @@ def run_parts(options, folder):
     uses["secured"] = lambda *both: use_secured(*both, options.minutes)
     uses.update(dict.fromkeys(["doctor", "doctor-etcd"], lambda *both: examine_milvus(options.quorate, *both)))
     uses["doctor-datacoord"] = lambda *both: examine_datacoord(options.quorate, *both)
+    uses["doctor-fixture"] = record
     for name in PARTS + MORE_PARTS:
         setup = name.removesuffix(S3)
         if name in options.only and setup in SETUPS:

@@ -18,6 +18,8 @@ const FILES: &[&str] = &[
     "milvus/data.proto",
     "milvus/worker.proto",
     "milvus/rootcoord.proto",
+    "milvus/etcd.proto",
+    "milvus/query.proto",
     "quorate/row/v1/row.proto",
     "quorate/collection/v1/collection.proto",
     "quorate/oracle/v1/oracle.proto",

@@ -90,6 +90,17 @@ pub(crate) fn method_behind(verb: &Method, path: &str) -> Option<&'static Call> 
     }
 }
 
+/// An encoded message of the type with this full name, as in the responses of the JSON API.
+///
+/// # Errors
+/// There is no such type, or the message cannot be decoded.
+pub fn decode_message(type_name: &str, bytes: &[u8]) -> Result<Value, String> {
+    let descriptor = proto::descriptor_pool().get_message_by_name(type_name);
+    let descriptor = descriptor.ok_or_else(|| format!("unknown message type {type_name}"))?;
+    let message = DynamicMessage::decode(descriptor, bytes).map_err(|error| error.to_string())?;
+    Ok(Value::Object(value::fields_of(&message, false)))
+}
+
 fn method_of(call: &Call) -> MethodDescriptor {
     proto::method(call.path).expect("a test finds the method of every row")
 }

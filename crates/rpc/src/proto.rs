@@ -19,7 +19,7 @@ mod watches {
 /// Packages of Milvus: names, numbers and types are those of its releases 2.3.5 and 2.5.
 pub mod milvus {
     pub use super::generated::milvus::proto::{
-        common, data, index, internal, milvus, msg, rootcoord, schema,
+        common, data, etcd, index, internal, milvus, msg, query, rootcoord, schema,
     };
 }
 

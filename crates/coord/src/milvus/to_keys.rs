@@ -85,9 +85,9 @@ fn segment_index(build: &IndexBuild) -> SegmentIndex {
         .into(),
         fail_reason: build.fail_reason().unwrap_or_default().to_owned(),
         current_index_version: files.engine(),
-        files: files.paths.iter().map(name).collect(),
+        index_file_keys: files.paths.iter().map(name).collect(),
         create_time: build.created_at.0,
-        serialized_size: files.serialized_bytes,
+        serialize_size: files.serialized_bytes,
         ..Default::default()
     }
 }
@@ -212,6 +212,7 @@ mod tests {
             term: 1,
             index: 1,
             ordinal: 0,
+            wall_ms: 0,
         };
         let (outcome, delta) = state.decide(pos, &unfenced(NOW, command));
         assert!(matches!(outcome, CommandOutcome::Done(_)), "{outcome:?}");

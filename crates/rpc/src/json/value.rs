@@ -179,7 +179,7 @@ pub(super) fn field(request: &DynamicMessage, name: &str, route: &Route) -> Opti
     Some(json_of(&field.kind(), &value, route.long_as_text))
 }
 
-fn fields_of(message: &DynamicMessage, long_as_text: bool) -> Map<String, Json> {
+pub(super) fn fields_of(message: &DynamicMessage, long_as_text: bool) -> Map<String, Json> {
     let mut fields = Map::new();
     for field in message.descriptor().fields() {
         if field.supports_presence() && !message.has_field(&field) {

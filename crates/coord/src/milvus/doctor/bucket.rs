@@ -103,7 +103,7 @@ pub(super) fn index_files(build: &SegmentIndex) -> Vec<ExpectedFile> {
             index: None,
         })
     };
-    build.files.iter().filter_map(file).collect()
+    build.index_file_keys.iter().filter_map(file).collect()
 }
 
 pub(super) fn is_finished(build: &SegmentIndex) -> bool {
@@ -170,7 +170,7 @@ impl Inventory {
                     files_missing: files.len(),
                     bytes_missing: build
                         .filter(|_| !files.is_empty())
-                        .map_or(0, |it| it.serialized_size),
+                        .map_or(0, |it| it.serialize_size),
                 });
             };
             add(binlog_files(keys), None);
@@ -257,7 +257,7 @@ impl Inventory {
     ) -> Result<Totals, ObjectsError> {
         let collections = catalog.root.collections.iter();
         let owners = collections
-            .flat_map(|(id, it)| it.partitions.iter().map(|partition| (partition.id, *id)));
+            .flat_map(|(id, it)| it.partitions.iter().map(|partition| (partition.partition_id, *id)));
         let owners: BTreeMap<i64, i64> = owners.collect();
         let is_understood = survey.is_understood();
         let mut totals = Totals::default();

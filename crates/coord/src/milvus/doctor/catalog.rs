@@ -163,7 +163,7 @@ impl Catalog {
     ) {
         let collections = self.root.collections.values();
         let owners =
-            collections.flat_map(|it| it.info.channels.iter().map(move |channel| (&**channel, it)));
+            collections.flat_map(|it| it.info.virtual_channel_names.iter().map(move |channel| (&**channel, it)));
         let owners: BTreeMap<&str, &StoredCollection> = owners.collect();
         let is_among = |ids: &BTreeSet<i64>, channel| {
             collection_in(channel).is_some_and(|id| ids.contains(&id))

@@ -105,7 +105,7 @@ async fn index_problem(
     for build in keys.builds.iter().filter(|build| is_finished(build)) {
         if let Some(index) = indexes.get(&build.index_id)
             && let Some(problem) =
-                first_problem(objects, index_files(build), build.serialized_size).await?
+                first_problem(objects, index_files(build), build.serialize_size).await?
         {
             return Ok(Some(format!("index {}: {problem}", index.index_name)));
         }

@@ -93,7 +93,7 @@ fn key(name: &str) -> Vec<u8> {
 fn collection(state: i32) -> CollectionInfo {
     CollectionInfo {
         id: 10,
-        channels: vec!["dml_0_10v0".into()],
+        virtual_channel_names: vec!["dml_0_10v0".into()],
         state,
         ..Default::default()
     }
@@ -142,7 +142,7 @@ impl Milvus {
         milvus.put(
             "root-coord/partitions/10/11",
             &PartitionInfo {
-                id: 11,
+                partition_id: 11,
                 ..Default::default()
             },
         );
@@ -201,8 +201,8 @@ impl Milvus {
             build_id: id,
             index_version: 1,
             state: IndexState::Finished.into(),
-            files: vec!["HNSW".into()],
-            serialized_size: 5,
+            index_file_keys: vec!["HNSW".into()],
+            serialize_size: 5,
             ..Default::default()
         };
         self.put(&format!("segment-index/{name}/{id}"), &build);

@@ -31,7 +31,7 @@ impl StoredCollection {
         let schema = self.info.schema.clone().unwrap_or_default();
         WatchChannelsRequest {
             collection_id: self.info.id,
-            channel_names: self.info.channels.clone(),
+            channel_names: self.info.virtual_channel_names.clone(),
             start_positions: self.info.start_positions.clone(),
             schema: Some(CollectionSchema {
                 fields: self.fields.clone(),
@@ -45,9 +45,9 @@ impl StoredCollection {
     /// Its partitions; those that were dropped count as dropped at `now`.
     pub fn partition_rows(&self, now: Ts) -> Vec<pb::PartitionRow> {
         let row = |partition: &PartitionInfo| pb::PartitionRow {
-            id: partition.id,
-            name: partition.name.clone(),
-            created_at: partition.create_time,
+            id: partition.partition_id,
+            name: partition.partition_name.clone(),
+            created_at: partition.partition_created_timestamp,
             dropped_at: if partition.state > CREATING { now.0 } else { 0 },
             ..Default::default()
         };
@@ -132,7 +132,7 @@ impl Catalog {
             }
         }
         let channels = self.collections.values();
-        let channels = channels.flat_map(|collection| collection.info.channels.iter().cloned());
+        let channels = channels.flat_map(|collection| collection.info.virtual_channel_names.iter().cloned());
         let channels: BTreeSet<String> = channels.collect();
         for (channel, value) in table_values(reader, keys, table::CHECKPOINTS).await? {
             match decode::<MsgPosition>(&value) {

@@ -79,7 +79,7 @@ impl Mover<'_> {
         let collections: Vec<_> = catalog.collections.values().collect();
         for slice in collections.chunks(TOGETHER) {
             let command = |stored: &&StoredCollection| {
-                let channels = &stored.info.channels;
+                let channels = &stored.info.virtual_channel_names;
                 let checkpoints = channels
                     .iter()
                     .filter_map(|name| catalog.checkpoints.get(name));

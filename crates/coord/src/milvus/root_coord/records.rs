@@ -94,7 +94,7 @@ impl Records {
             aliases
                 .entry(alias.collection_id)
                 .or_default()
-                .push(alias.name);
+                .push(alias.alias_name);
         }
         let mut partitions: BTreeMap<i64, Vec<pb::PartitionRow>> = BTreeMap::new();
         for partition in
@@ -104,9 +104,9 @@ impl Records {
                 .entry(partition.collection_id)
                 .or_default()
                 .push(pb::PartitionRow {
-                    id: partition.id,
-                    name: partition.name,
-                    created_at: partition.create_time,
+                    id: partition.partition_id,
+                    name: partition.partition_name,
+                    created_at: partition.partition_created_timestamp,
                     ..Default::default()
                 });
         }
@@ -122,7 +122,7 @@ impl Records {
             let mut partitions = partitions.remove(&info.id).unwrap_or_default();
             partitions.truncate(PARTITIONS_MAX);
             let milvus = Some(pb::MilvusCollection {
-                database: databases.get(&info.database_id)?.clone(),
+                database: databases.get(&info.db_id)?.clone(),
                 name: info.schema?.name,
                 aliases,
                 auto_compaction_disabled: is_auto_compaction_disabled(&info.properties),

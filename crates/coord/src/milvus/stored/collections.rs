@@ -26,11 +26,11 @@ impl StoredCollection {
     }
 
     pub fn has_partition(&self, id: i64) -> bool {
-        self.partitions.iter().any(|partition| partition.id == id)
+        self.partitions.iter().any(|partition| partition.partition_id == id)
     }
 
     pub fn has_channel(&self, name: &str) -> bool {
-        self.info.channels.iter().any(|channel| channel == name)
+        self.info.virtual_channel_names.iter().any(|channel| channel == name)
     }
 }
 

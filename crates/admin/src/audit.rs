@@ -8,8 +8,9 @@ use quorate_leadership::Consistency;
 use quorate_leadership::{ApiError, Result};
 use quorate_meta::command::Command;
 use quorate_meta::decide::limits::ACTION_TEXT_BYTES_MAX;
+use quorate_meta::pb;
 use quorate_meta::state::key;
-use quorate_meta::{Ts, pb};
+use quorate_meta::text::rfc3339;
 use quorate_raft_store::ReadView;
 use quorate_rpc::proto::quorate::admin::{self, ListAuditRequest, ListAuditResponse};
 
@@ -73,11 +74,8 @@ impl Admin {
             0 => PAGE_DEFAULT,
             limit => u64::from(limit).min(ACTIONS_PAGE_MAX),
         };
-        let (kept, times) = {
-            let state = self.node.read(consistency).await?;
-            (state.actions(), self.node.wall_times(&state, consistency)?)
-        };
-        let since = times.ago(request.since_seconds);
+        let kept = self.node.read(consistency).await?.actions();
+        let since = self.time_ago(request.since_seconds);
         let end = match request.before {
             0 => kept.end,
             before => before.min(kept.end),
@@ -91,12 +89,12 @@ impl Admin {
         let mut actions: Vec<admin::Action> = Vec::new();
         while !left.is_empty() && (actions.len() as u64) < limit {
             let first = left.end.saturating_sub(limit).max(left.start);
-            for mut action in self.actions(first..left.end)?.into_iter().rev() {
+            for action in self.actions(first..left.end)?.into_iter().rev() {
                 if (actions.len() as u64) == limit {
                     break;
                 }
                 left.end = action.number;
-                action.at = times.at(Ts(action.at)).0;
+
                 if action.at < since.0 {
                     left.end = left.start;
                     break;
@@ -149,7 +147,8 @@ fn read_actions(view: &dyn ReadView, numbers: Range<u64>) -> std::io::Result<Vec
             Some((number, false)) => pb::ActionRow::decode(value).map(|row| {
                 actions.push(admin::Action {
                     number,
-                    at: row.at,
+                    at: row.time().0,
+                    time: rfc3339(row.time()),
                     who: row.who,
                     what: row.what,
                     outcome: String::new(),

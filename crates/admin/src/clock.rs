@@ -1,12 +1,14 @@
 //! Operator decisions about jumps of the replicas' clocks (`docs/rules.md` §9).
 
+use std::sync::Arc;
+
 use quorate_leadership::Consistency::Linearizable;
-use quorate_leadership::{ApiError, Result};
+use quorate_leadership::{ApiError, Epoch, Result, follow_clocks};
 use quorate_meta::command::Command;
 use quorate_meta::{RejectReason, pb};
 use quorate_rpc::proto::quorate::admin::{
-    CountClockJumpRequest, CountClockJumpResponse, TakeBackClockJumpRequest,
-    TakeBackClockJumpResponse,
+    CountClockJumpRequest, CountClockJumpResponse, HoldClockJumpRequest, HoldClockJumpResponse,
+    TakeBackClockJumpRequest, TakeBackClockJumpResponse,
 };
 
 use crate::admin::Admin;
@@ -20,12 +22,11 @@ impl Admin {
         &self,
         _: CountClockJumpRequest,
     ) -> Result<CountClockJumpResponse> {
-        let epoch = self.node.epoch()?;
+        let epoch = self.epoch_at_clocks().await?;
         let time = self.node.read(Linearizable).await?.time().clone();
         let jump_ms = match (time.ahead_ms, time.counted_ms) {
             (0, 0) => {
-                let problem =
-                    "the replicas' clocks have not jumped, or the jump is too recent to confirm";
+                let problem = "no clock jump is waiting to be counted";
                 return Err(ApiError::Rejected(
                     RejectReason::IllegalState,
                     problem.into(),
@@ -44,6 +45,19 @@ impl Admin {
         Ok(CountClockJumpResponse { jump_ms })
     }
 
+    /// Keeps the pending clock jump from counting as elapsed time, until an operator counts or undoes it.
+    ///
+    /// # Errors
+    /// No jump is pending, or this replica is not the leader.
+    pub async fn hold_clock_jump(&self, _: HoldClockJumpRequest) -> Result<HoldClockJumpResponse> {
+        let epoch = self.epoch_at_clocks().await?;
+        epoch
+            .propose_unfenced_essential(Command::HoldTime(pb::HoldTime {}))
+            .await?;
+        let jump_ms = self.node.state().time().ahead_ms;
+        Ok(HoldClockJumpResponse { jump_ms })
+    }
+
     /// Undoes the latest clock jump, so that it does not count as elapsed time.
     ///
     /// # Errors
@@ -52,10 +66,17 @@ impl Admin {
         &self,
         _: TakeBackClockJumpRequest,
     ) -> Result<TakeBackClockJumpResponse> {
-        let epoch = self.node.epoch()?;
+        let epoch = self.epoch_at_clocks().await?;
         let command = Command::TakeTimeBack(pb::TakeTimeBack { behind_ms: 0 });
-        epoch.propose_unfenced(command).await?;
+        epoch.propose_unfenced_essential(command).await?;
         let jump_ms = self.node.state().time().skipped_ms;
         Ok(TakeBackClockJumpResponse { jump_ms })
+    }
+
+    /// The epoch, once the state has any jump that the leader is still observing: the operator's decision is about it.
+    async fn epoch_at_clocks(&self) -> Result<Arc<Epoch>> {
+        let epoch = self.node.epoch()?;
+        follow_clocks(&self.node, &epoch).await?;
+        Ok(epoch)
     }
 }

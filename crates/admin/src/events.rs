@@ -7,8 +7,11 @@ use std::time::{Duration, UNIX_EPOCH};
 use quorate_leadership::Consistency;
 use quorate_leadership::{ApiError, Result};
 use quorate_meta::model::EventKind;
+use quorate_meta::text::rfc3339;
 use quorate_meta::{State, Ts, pb};
-use quorate_rpc::proto::quorate::admin::{Event, ListEventsRequest, ListEventsResponse};
+use quorate_rpc::proto::quorate::admin::{
+    Event, LeaderPeriod, ListEventsRequest, ListEventsResponse,
+};
 
 use crate::admin::Admin;
 
@@ -39,7 +42,7 @@ fn select(
     state: &State,
     kinds: &BTreeSet<EventKind>,
     request: &ListEventsRequest,
-    is_recent: impl Fn(Ts) -> bool,
+    since: Ts,
 ) -> Vec<(u64, Arc<pb::EventRow>)> {
     let end = match request.before {
         0 => u64::MAX,
@@ -47,7 +50,7 @@ fn select(
     };
     let numbers = request.from..end;
     let events = kinds.iter().flat_map(|kind| state.events_of(*kind));
-    let wanted = events.filter(|(number, row)| numbers.contains(number) && is_recent(Ts(row.at)));
+    let wanted = events.filter(|(number, row)| numbers.contains(number) && row.time() >= since);
     let mut wanted: Vec<_> = wanted.map(|(number, row)| (number, row.clone())).collect();
     wanted.sort_unstable_by_key(|(number, _)| std::cmp::Reverse(*number));
     wanted
@@ -73,12 +76,12 @@ impl Admin {
         if !for_operators {
             kinds.remove(&EventKind::Action);
         }
-        let (mut wanted, next, times) = {
+        let (mut wanted, next, leaders) = {
             let state = self.node.read(consistency).await?;
-            let times = self.node.wall_times(&state, consistency)?;
-            let since = times.ago(request.since_seconds);
-            let wanted = select(&state, &kinds, &request, |at| times.at(at) >= since);
-            (wanted, state.next_event(), times)
+            let since = self.time_ago(request.since_seconds);
+            let wanted = select(&state, &kinds, &request, since);
+            let leaders = request.with_leaders.then(|| leader_periods(&state));
+            (wanted, state.next_event(), leaders.unwrap_or_default())
         };
         let more = wanted.len() > limit;
         wanted.truncate(limit);
@@ -90,7 +93,8 @@ impl Admin {
         let events = wanted.into_iter().map(|(number, row)| {
             let mut event = Event {
                 number,
-                at: times.at(Ts(row.at)).0,
+                at: row.time().0,
+                time: rfc3339(row.time()),
                 kind: EventKind::of(&row).map_or("", EventKind::name).to_owned(),
                 event: row.event_name(),
                 text: row.sentence(),
@@ -120,8 +124,42 @@ impl Admin {
             events: events.collect(),
             more,
             next,
+            leaders,
         })
     }
+
+    /// The wall-clock time `seconds` ago, or zero if `seconds` is 0.
+    pub(crate) fn time_ago(&self, seconds: u64) -> Ts {
+        match seconds {
+            0 => Ts::ZERO,
+            _ => Ts::from_ms(
+                self.node
+                    .clocks_ms()
+                    .saturating_sub(seconds.saturating_mul(1000)),
+            ),
+        }
+    }
+}
+
+/// Who led when, newest first. If the clocks were set back, the periods that would overlap a later one are left out.
+fn leader_periods(state: &State) -> Vec<LeaderPeriod> {
+    let elections = state.events_of(EventKind::Leader).rev();
+    let elections = elections.filter(|(_, row)| row.code() == pb::EventCode::LeaderBegan);
+    let mut periods: Vec<LeaderPeriod> = Vec::new();
+    let mut until_ms = 0;
+    for (_, row) in elections {
+        let from_ms = row.time().ms();
+        let fits = |later: &LeaderPeriod| from_ms <= until_ms && until_ms <= later.from_ms;
+        if periods.last().is_none_or(fits) {
+            periods.push(LeaderPeriod {
+                node_id: row.id.unsigned_abs(),
+                from_ms,
+                until_ms,
+            });
+        }
+        until_ms = from_ms;
+    }
+    periods
 }
 
 /// The audit trail number of an event that records an operator action.
@@ -171,7 +209,7 @@ mod tests {
             };
             let names: Vec<String> = kinds.iter().map(ToString::to_string).collect();
             let kinds = kinds_of(&names).expect("they are known");
-            let found = select(&state, &kinds, &request, |at| at >= Ts::from_ms(since_ms));
+            let found = select(&state, &kinds, &request, Ts::from_ms(since_ms));
             found.into_iter().map(|(number, _)| number).collect()
         };
         assert_eq!(select(&[], 0, (0, 0)), [3, 2, 1, 0]);

@@ -124,7 +124,7 @@ fn leader_began_ms(state: &State) -> Option<u64> {
     let began = pb::EventCode::LeaderBegan;
     let mut events = state.events_of(EventKind::Leader).rev();
     let (_, row) = events.find(|(_, row)| row.code() == began)?;
-    Some(Ts(row.at).ms())
+    Some(row.time().ms())
 }
 
 impl Admin {

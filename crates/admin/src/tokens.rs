@@ -1,7 +1,6 @@
 //! Creates, lists and revokes access tokens. The secret is returned only once, on creation.
 
 use quorate_leadership::Consistency::{self, Linearizable};
-use quorate_leadership::WallTimes;
 use quorate_leadership::{ApiError, Result};
 use quorate_meta::command::Command;
 use quorate_meta::text::hex;
@@ -22,8 +21,8 @@ pub const TOKEN_SECONDS_MAX: u64 = 10 * 366 * 24 * 3600;
 /// Lets people and secret scanners recognize a token.
 const PREFIX: &str = "quorate_";
 
-fn to_token(state: &State, row: &pb::AccessTokenRow, now: Ts, times: &WallTimes) -> Token {
-    let created_at = times.at(Ts(row.created_at));
+fn to_token(state: &State, row: &pb::AccessTokenRow, now: Ts) -> Token {
+    let created_at = state.wall_time(Ts(row.created_at));
     Token {
         id: row.id,
         name: row.name.clone(),
@@ -100,10 +99,7 @@ impl Admin {
         epoch
             .propose_unfenced(Command::CreateAccessToken(row.clone()))
             .await?;
-        let created_at = self
-            .node
-            .wall_times(&self.node.state(), Linearizable)?
-            .at(now);
+        let created_at = self.node.state().wall_time(now);
         let token = Token {
             id,
             name: row.name,
@@ -129,8 +125,8 @@ impl Admin {
         let now = epoch.clock.stamp();
         let token = {
             let state = self.node.read(Linearizable).await?;
-            let times = self.node.wall_times(&state, Linearizable)?;
-            to_token(&state, lookup(&state, &request)?, now, &times)
+
+            to_token(&state, lookup(&state, &request)?, now)
         };
         let command = Command::RevokeAccessToken(pb::RevokeAccessToken { id: token.id });
         // Essential, because the client with this token may be the one that is filling the disks.
@@ -149,10 +145,8 @@ impl Admin {
     ) -> Result<ListTokensResponse> {
         let state = self.node.read(consistency).await?;
         let now = self.now(&state, consistency)?;
-        let times = self.node.wall_times(&state, consistency)?;
-        let tokens = state
-            .access_tokens()
-            .map(|row| to_token(&state, row, now, &times));
+
+        let tokens = state.access_tokens().map(|row| to_token(&state, row, now));
         Ok(ListTokensResponse {
             tokens: tokens.collect(),
         })

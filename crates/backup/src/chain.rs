@@ -33,7 +33,12 @@ pub(crate) fn entry_ms(entry: &Entry, clock_lead_ms: i64) -> Option<u64> {
         return None;
     };
     entry_wall_ms(&payload.0).or_else(|| {
-        let at = decode_entry(&payload.0).ok()?.iter().map(|it| it.at).max();
+        let at = decode_entry(&payload.0)
+            .ok()?
+            .commands
+            .iter()
+            .map(|it| it.at)
+            .max();
         let at = Ts(at.filter(|at| *at != 0)?);
         Some(
             at.ms()
@@ -66,7 +71,10 @@ fn urgency(entry: &Entry) -> Urgency {
     let EntryPayload::Normal(payload) = &entry.payload else {
         return Urgency::Write;
     };
-    let commands = decode_entry(&payload.0).into_iter().flatten();
+    let commands = decode_entry(&payload.0)
+        .unwrap_or_default()
+        .commands
+        .into_iter();
     let each = commands.map(|stamped| match stamped.command {
         Some(Command::AdvanceClock(_) | Command::UpdateCheckpoints(_)) => Urgency::Idle,
         Some(Command::UpdateBackup(_)) => Urgency::Bookkeeping,

@@ -23,6 +23,7 @@ pub use encryption::{Encryption, generate_key};
 pub use error::BackupError;
 pub use export::SnapshotStream;
 pub use metrics::METRICS;
+pub use quorate_leadership::revisions_to_skip;
 pub use restore::{
     BackupRestoreError, Destination, ImportedMember, InitialMember, Newest, Replayed, RestorePlan,
     RestorePoint, RestoreSource, RestoreStep, RestoredState, Survivor, Verification, plan,

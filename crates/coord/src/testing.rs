@@ -9,6 +9,7 @@ pub(crate) fn run(state: &mut State, command: Command) {
         term: 1,
         index: 1,
         ordinal: 0,
+        wall_ms: 0,
     };
     let (_, delta) = state.decide(pos, &unfenced(Ts::from_ms(1000), command));
     state.merge(&delta);

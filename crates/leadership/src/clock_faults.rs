@@ -10,7 +10,7 @@ use quorate_meta::{State, Ts};
 use quorate_replica::clock::WallClocks;
 use tokio::time::Instant;
 
-use crate::clock_gap::ClockGap;
+use crate::clock_gap::{ClockGap, counts_in_ms};
 
 /// How long a fault is still reported after it was last seen, so that an operator notices an intermittent one.
 const REPORT_DURATION: Duration = Duration::from_secs(600);
@@ -89,9 +89,8 @@ fn fault(time: &TimeRow, now: Option<Ts>, readings: WallClocks) -> Option<Fault>
         return Some(differs(behind_ms, "behind"));
     }
     let (ms, how) = match ClockGap::of(time, now?, readings) {
-        ClockGap::Ahead(ms) if time.ahead_ms.abs_diff(ms) > APART_MS => (ms, "ahead of"),
         ClockGap::Behind(ms) => (ms, "behind"),
-        _ => return None,
+        gap => (gap.unrecorded_ms(time)?, "ahead of"),
     };
     (ms >= REPORTED_JUMP_MIN_MS).then(|| {
         let amount = format_duration(ms);
@@ -108,12 +107,19 @@ fn jump(state: &State, confirm: Duration) -> Option<String> {
     if time.ahead_ms < REPORTED_JUMP_MIN_MS {
         return None;
     }
-    let waits_ms = confirm.as_millis().min(time.ahead_ms.into());
-    let waits = format_duration(u64::try_from(waits_ms).unwrap_or(u64::MAX));
+    let (when, hold) = match counts_in_ms(time, state.now(), confirm) {
+        Some(ms) => (
+            format!("it counts toward expiry in {}", format_duration(ms)),
+            " `quorate clock hold` to decide later,",
+        ),
+        None => (
+            "an operator holds it, so it does not count toward expiry".to_owned(),
+            "",
+        ),
+    };
     Some(format!(
-        "the replicas' clocks jumped ahead by {}; the jump counts toward ages and expiry once it has lasted {waits}. \
-         If the cluster was down for that long, wait, or run `quorate clock count` to count it now; otherwise correct \
-         the clocks, or run `quorate clock take-back`",
+        "the cluster was down for {}, or the replicas' clocks jumped ahead by that much; {when}. Run{hold} \
+         `quorate clock count` to count it now, or `quorate clock take-back` to discard it",
         format_duration(time.ahead_ms)
     ))
 }

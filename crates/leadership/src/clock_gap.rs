@@ -3,13 +3,14 @@
 use std::time::Duration;
 
 use quorate_meta::Ts;
-use quorate_meta::agreed_time::APART_MS;
-use quorate_meta::pb::TimeRow;
+use quorate_meta::agreed_time::{APART_MS, SHORT_MS};
+use quorate_meta::command::Command;
+use quorate_meta::pb::{JumpTime, TimeRow};
 use quorate_replica::clock::WallClocks;
+use quorate_runtime::millis;
 
-/// Clock jumps up to this size are followed immediately: a restarted cluster or a suspended machine causes them.
-pub const SHORT_MS: u64 = 60_000;
-/// How long a jump above [`SHORT_MS`] must persist before it is followed, so that a brief clock error has no effect.
+/// How long a jump above [`SHORT_MS`] must persist before a running leader follows it. Timestamps cannot go back, so a
+/// brief clock error must not move them.
 const LONG_JUMP_DELAY: Duration = Duration::from_secs(30);
 
 /// How the clocks of a majority differ from agreed time.
@@ -40,6 +41,14 @@ impl ClockGap {
         }
     }
 
+    /// How far the clocks are ahead, unless the state already has this jump.
+    pub fn unrecorded_ms(self, time: &TimeRow) -> Option<u64> {
+        match self {
+            Self::Ahead(ms) if time.ahead_ms.abs_diff(ms) > APART_MS => Some(ms),
+            _ => None,
+        }
+    }
+
     /// Whether two measurements show the same gap, within the clock tolerance.
     pub fn is_like(self, other: Self) -> bool {
         match (self, other) {
@@ -52,19 +61,46 @@ impl ClockGap {
     }
 }
 
+/// The command that records a jump of the clocks, and the timestamp to which it moves time, if the state does not have
+/// that jump yet. The clocks were last known to be right at the timestamp `right_until`. No age changes.
+pub fn jump(
+    time: &TimeRow,
+    right_until: Ts,
+    now: Ts,
+    readings: WallClocks,
+) -> Option<(Ts, Command)> {
+    let ahead_ms = ClockGap::of(time, now, readings).unrecorded_ms(time)?;
+    let jump = JumpTime {
+        from: now.0,
+        since: Ts::from_ms(right_until.ms() + 1).min(now).0,
+        ahead_ms,
+    };
+    Some((
+        Ts::from_ms(readings.reached_ms?).max(now),
+        Command::JumpTime(jump),
+    ))
+}
+
 /// What the leader does about a gap.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ClockCorrection {
-    /// Advance timestamps to the clocks, which are ahead by this many ms. The jump does not count toward ages yet.
-    Follow(u64),
+    /// Advance timestamps to the clocks, with a [`jump`].
+    Follow,
     /// Accept that this many ms of the jump have really passed, and count them toward ages.
     Count(u64),
     /// Move agreed time back by this many ms, which never passed.
     TakeBack(u64),
 }
 
-/// The next correction for a `gap` that has been stable for `steady`. A jump counts toward ages once it has been
-/// recorded for as long as the jump itself, or for `confirm` if that is shorter.
+/// The time until the pending jump counts toward ages, or `None` while an operator holds it. A jump counts once it has
+/// been recorded for as long as the jump itself, or for `confirm` if that is shorter.
+pub fn counts_in_ms(time: &TimeRow, now: Ts, confirm: Duration) -> Option<u64> {
+    let waited_ms = time.agreed_ms(now.ms()).saturating_sub(time.ahead_found_ms);
+    let wait_ms = millis(confirm).min(time.ahead_ms);
+    (!time.is_held).then(|| wait_ms.saturating_sub(waited_ms))
+}
+
+/// The next correction for a `gap` that has been stable for `steady`.
 pub fn step(
     time: &TimeRow,
     now: Ts,
@@ -74,12 +110,11 @@ pub fn step(
 ) -> Option<ClockCorrection> {
     let is_steady = |ms: u64| ms <= SHORT_MS || steady >= LONG_JUMP_DELAY;
     match gap {
-        ClockGap::Ahead(ms) if time.ahead_ms.abs_diff(ms) > APART_MS => {
-            is_steady(ms).then_some(ClockCorrection::Follow(ms))
+        ClockGap::Ahead(ms) if gap.unrecorded_ms(time).is_some() => {
+            is_steady(ms).then_some(ClockCorrection::Follow)
         }
         ClockGap::Ahead(ms) => {
-            let waited_ms = time.agreed_ms(now.ms()).saturating_sub(time.ahead_found_ms);
-            let is_over = u128::from(waited_ms) >= confirm.as_millis().min(ms.into());
+            let is_over = counts_in_ms(time, now, confirm) == Some(0);
             (is_over && is_steady(ms)).then_some(ClockCorrection::Count(ms))
         }
         ClockGap::Behind(ms) => is_steady(ms).then_some(ClockCorrection::TakeBack(ms)),
@@ -118,11 +153,7 @@ mod tests {
         let time = TimeRow::default();
         let year = gap_of(&time, 366 * DAY_MS);
         assert_eq!(year, ClockGap::Ahead(365 * DAY_MS));
-        for (seconds, follows) in [
-            (0, None),
-            (29, None),
-            (30, Some(ClockCorrection::Follow(365 * DAY_MS))),
-        ] {
+        for (seconds, follows) in [(0, None), (29, None), (30, Some(ClockCorrection::Follow))] {
             let steady = Duration::from_secs(seconds);
             assert_eq!(step(&time, NOW, year, steady, HOUR), follows);
         }
@@ -141,7 +172,7 @@ mod tests {
         let mut time = TimeRow::default();
         let short = gap_of(&time, DAY_MS + 20_000);
         let at_once = Duration::ZERO;
-        let follow = Some(ClockCorrection::Follow(20_000));
+        let follow = Some(ClockCorrection::Follow);
         assert_eq!(step(&time, NOW, short, at_once, HOUR), follow);
         (time.ahead_ms, time.ahead_found_ms) = (20_000, DAY_MS - 19_999);
         assert_eq!(step(&time, NOW, short, at_once, HOUR), None);
@@ -161,6 +192,8 @@ mod tests {
         let count = Some(ClockCorrection::Count(7 * DAY_MS));
         assert_eq!(step(&time, NOW, week, LONG_JUMP_DELAY, HOUR), count);
         assert_eq!(step(&time, NOW, week, Duration::ZERO, HOUR), None);
+        time.is_held = true;
+        assert_eq!(step(&time, NOW, week, LONG_JUMP_DELAY, HOUR), None);
         let back = gap_of(&time, DAY_MS);
         assert_eq!(back, ClockGap::None);
         assert_eq!(

@@ -3,13 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_meta::agreed_time::APART_MS;
 use quorate_meta::command::{Command, CommandOutcome, fenced, unfenced};
-use quorate_meta::feature::AGREED_TIME;
-use quorate_meta::{State, Ts, pb};
+use quorate_meta::{Ts, pb};
 use quorate_planted::planted;
 use quorate_replica::Consensus;
-use quorate_replica::clock::WallClocks;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
@@ -20,7 +17,7 @@ use crate::loops::time::ClockWatch;
 use crate::node::Node;
 use crate::proposer::Proposer;
 use crate::read_barriers::ReadBarriers;
-use crate::restore;
+use crate::{downtime, restore};
 
 /// The leader's resources for one term of leadership.
 pub struct Epoch {
@@ -44,20 +41,18 @@ impl Epoch {
     /// Opens the epoch of `term`. Its `BeginEpoch` command must already be applied locally.
     pub(crate) async fn open(node: &Node, term: u64) -> Result<Arc<Self>> {
         let (settings, proposer) = (node.settings(), node.proposer().clone());
-        let (last, mut bound) = {
+        let jump = downtime::catch_up(&node.state(), node.clocks().wall_clocks());
+        if let Some((to, command)) = jump {
+            accept(
+                proposer
+                    .propose_essential(fenced(term, to, command))
+                    .await?,
+            )?;
+        }
+        let (last, bound) = {
             let state = node.state();
             (state.now(), state.clock_bound().max(state.now()))
         };
-        restore::wait_for_member_clocks(node).await;
-        let jump = after_restore(&node.state(), node.clocks().wall_clocks());
-        if let Some(jump) = jump {
-            bound = Ts(jump.at);
-            let jump = pb::Stamped {
-                fence: term,
-                ..jump
-            };
-            accept(proposer.propose_essential(jump).await?)?;
-        }
         restore::wait_for_wall_clock(node, bound).await;
         let clocks = node.clocks().clone();
         let clock =
@@ -224,26 +219,6 @@ impl Epoch {
         let end = Command::EndAction(pb::EndAction { number, outcome });
         self.propose_unfenced_essential(end).await.map(drop)
     }
-}
-
-/// The command that moves a restored cluster straight to wall-clock time, because the original cluster kept allocating
-/// timestamps after the snapshot. The jump counts toward ages only once it is confirmed.
-fn after_restore(state: &State, readings: WallClocks) -> Option<pb::Stamped> {
-    let from = state.clock_bound().max(state.now());
-    let to = Ts::from_ms(readings.reached_ms.unwrap_or(readings.own_ms));
-    let ahead_ms = to.ms_since(from);
-    if state.restore_ticket().is_none() || ahead_ms <= APART_MS {
-        return None;
-    }
-    let command = match state.feature_level() >= AGREED_TIME {
-        true => Command::JumpTime(pb::JumpTime {
-            from: from.0,
-            since: from.0,
-            ahead_ms,
-        }),
-        false => Command::AdvanceClock(pb::AdvanceClock { bound: to.0 }),
-    };
-    Some(fenced(0, to, command))
 }
 
 fn accept(outcome: CommandOutcome) -> Result<pb::Reply> {

@@ -7,11 +7,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_meta::command::{Command, encode_entry, fenced};
+use quorate_meta::command::{Command, encode_entry_at, fenced};
 use quorate_meta::{Ts, pb};
 use quorate_planted::planted;
 use tokio::task::JoinSet;
 
+use crate::downtime::wait_for_member_clocks;
 use crate::epoch::Epoch;
 use crate::error::Result;
 use crate::loops::Loops;
@@ -74,11 +75,13 @@ async fn start(node: &Arc<Node>, subsystems: &[Arc<dyn Subsystem>], term: u64) -
     let started = tokio::time::Instant::now();
     let (consensus, timeout) = (node.consensus(), node.settings().propose_timeout);
     consensus.wait_writable(term, timeout).await?;
+    wait_for_member_clocks(node, started).await;
+    let wall_ms = node.clocks_ms();
     // Once this entry is applied, so are all earlier entries. It has no timestamp, as the local clock may be wrong.
     let mut begin = vec![Command::BeginEpoch(pb::BeginEpoch {
         term,
         node_id: consensus.node_id().0,
-        wall_ms: node.clocks_ms(),
+        wall_ms,
         handed_over: consensus.handover_before(term).unwrap_or_default(),
     })];
     let level = node.first_level();
@@ -93,8 +96,10 @@ async fn start(node: &Arc<Node>, subsystems: &[Arc<dyn Subsystem>], term: u64) -
         .into_iter()
         .map(|command| fenced(term, Ts::ZERO, command));
     consensus
-        .propose(encode_entry(begin.collect()), timeout)
+        .propose(encode_entry_at(wall_ms, begin.collect()), timeout)
         .await?;
+    // The entries that were applied just now may have changed the reason to wait.
+    wait_for_member_clocks(node, started).await;
     let epoch = Epoch::open(node, term).await?;
     epoch.check_lease()?;
     let mut loops = Loops::new(node, &epoch);

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use arc_swap::{ArcSwap, ArcSwapOption};
 use parking_lot::RwLockReadGuard;
-use quorate_meta::State;
+use quorate_meta::{State, Ts};
 use quorate_planted::planted;
 use quorate_replica::Consensus;
 use quorate_replica::clock::Clocks;
@@ -37,6 +37,7 @@ pub struct Node {
     first_level: AtomicU32,
     clock_faults: ClockFaults,
     epoch: ArcSwapOption<Epoch>,
+    last_time_before_start: Option<Ts>,
     /// Notified of each change of `epoch`.
     published: watch::Sender<()>,
     /// One permit for each snapshot that may be read at a time.
@@ -54,7 +55,15 @@ impl Node {
     ) -> Arc<Self> {
         let cancel = CancellationToken::new();
         let timeout = settings.propose_timeout;
+        let last_time_before_start = {
+            let state = consensus.store().machine().read();
+            state
+                .pending_restore()
+                .is_none()
+                .then(|| state.wall_time(state.now()))
+        };
         Arc::new(Self {
+            last_time_before_start,
             proposer: Proposer::start(
                 consensus.clone(),
                 wall.clone(),
@@ -143,6 +152,12 @@ impl Node {
 
     pub(crate) fn clocks(&self) -> &Arc<dyn Clocks> {
         &self.wall
+    }
+
+    /// The wall-clock time of the last log entry that this replica had applied when it started. `None` after a restore,
+    /// whose last entry is from another cluster.
+    pub fn last_time_before_start(&self) -> Option<Ts> {
+        self.last_time_before_start
     }
 
     /// The wall-clock time of a majority in Unix milliseconds, or this machine's time while the others are unknown.

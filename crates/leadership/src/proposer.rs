@@ -231,6 +231,7 @@ impl Proposer {
             term: self.consensus.leading_term().unwrap_or_default(),
             index: machine.applied_index() + 1,
             ordinal: 0,
+            wall_ms: 0,
         };
         catch_unwind(AssertUnwindSafe(|| machine.read().dry_run(pos, stamped))).map_err(|_| {
             ApiError::Internal("handling this request panicked; it was not proposed".into())

@@ -49,17 +49,9 @@ impl Counter {
     }
 }
 
-/// The election can finish before the replicas have exchanged their clocks. Without a majority's time, timestamps and
-/// IDs would start at the time of the backup, and repeat those that the old cluster allocated later.
-pub(crate) async fn wait_for_member_clocks(node: &Node) {
-    let deadline = tokio::time::Instant::now() + WAIT_MAX;
-    let is_pending = node.state().pending_restore().is_some();
-    while is_pending
-        && node.clocks().wall_clocks().reached_ms.is_none()
-        && tokio::time::Instant::now() < deadline
-    {
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
+/// How many revisions a store that is restored at `revision` must skip, so that clients have seen none of its later ones.
+pub fn revisions_to_skip(revision: i64, now_ms: u64) -> u64 {
+    REVISIONS.skipped(revision, now_ms)
 }
 
 /// Waits until the wall clock has reached `bound`, the time of the restored state. Otherwise all clusters that are
@@ -84,7 +76,7 @@ pub(crate) async fn complete(node: &Node, epoch: &Epoch) -> Result<()> {
         pb::RestoreCluster {
             ids_burnt: IDS.skipped(state.id_bound(), now_ms),
             node_ids_burnt: NODE_IDS.skipped(state.next_node_id(), now_ms),
-            revisions_burnt: REVISIONS.skipped(revision, now_ms),
+            revisions_burnt: revisions_to_skip(revision, now_ms),
             gc_ticket: pending.ticket.to_owned(),
             ..Default::default()
         }

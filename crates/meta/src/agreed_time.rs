@@ -3,7 +3,7 @@
 //! Timestamps never decrease, so they stay ahead after the wall clocks they followed were wrong. Agreed time can be
 //! corrected: anchors in the state map each timestamp to a time. Without anchors the two are equal.
 //!
-//! When the clocks of a majority of replicas jump forward, the cluster's timestamps soon follow. Agreed time follows
+//! When the clocks of a majority of replicas jump forward, the cluster's timestamps follow. Agreed time follows
 //! much later, and only if the jump persists. Anything stamped between the jump and its detection then counts as
 //! stamped after the jump. When the clocks are behind agreed time, it moves back immediately, because underestimating a
 //! row's age loses no data.
@@ -16,6 +16,8 @@ use crate::time::Ts;
 const ANCHORS_MAX: usize = 32;
 /// Smaller differences between agreed time and the clocks are tolerated, in ms.
 pub const APART_MS: u64 = 5000;
+/// The longest jump that an election or a quick restart explains, in ms.
+pub const SHORT_MS: u64 = 60_000;
 
 impl TimeRow {
     /// The agreed time of a timestamp, both in ms.
@@ -27,24 +29,6 @@ impl TimeRow {
         });
         let end = self.anchors.get(next);
         end.map_or(time_ms, |end| time_ms.min(end.time_ms))
-    }
-
-    /// What the wall clocks showed at a timestamp, both in ms. Unlike agreed time, it includes a jump that is not counted
-    /// yet.
-    pub fn wall_ms(&self, stamp_ms: u64) -> u64 {
-        let agreed_ms = self.agreed_ms(stamp_ms);
-        let next = self.anchors.partition_point(|it| it.at_ms <= stamp_ms);
-        let is_skipped = self.anchors.get(next).is_some_and(|next| {
-            next.time_ms == agreed_ms && self.agreed_ms(stamp_ms.saturating_sub(1)) == agreed_ms
-        });
-        // Timestamps jumped over it, so it was read from the wall clocks, as that of a new leader's event is.
-        if is_skipped {
-            return stamp_ms;
-        }
-        match self.ahead_ms > 0 && stamp_ms >= self.ahead_since_ms {
-            true => agreed_ms.saturating_add(self.ahead_ms),
-            false => agreed_ms,
-        }
     }
 
     /// The first timestamp whose agreed time is `time_ms` or later, both in ms.
@@ -127,6 +111,7 @@ impl TimeRow {
 
     fn end_jump(&mut self) {
         (self.ahead_ms, self.ahead_since_ms, self.ahead_found_ms) = (0, 0, 0);
+        self.is_held = false;
     }
 
     /// The last timestamp at which agreed time fell further behind the timestamps, if it is behind them.

@@ -65,7 +65,7 @@ pub fn entry_wall_ms(bytes: &[u8]) -> Option<u64> {
 ///
 /// # Errors
 /// Malformed bytes, or a command or feature level this release does not know.
-pub fn decode_entry(bytes: &[u8]) -> Result<Vec<pb::Stamped>, EntryError> {
+pub fn decode_entry(bytes: &[u8]) -> Result<pb::Entry, EntryError> {
     let entry =
         pb::Entry::decode(bytes).map_err(|error| EntryError::Malformed(error.to_string()))?;
     for stamped in &entry.commands {
@@ -75,7 +75,7 @@ pub fn decode_entry(bytes: &[u8]) -> Result<Vec<pb::Stamped>, EntryError> {
             Some(_) => {}
         }
     }
-    Ok(entry.commands)
+    Ok(entry)
 }
 
 /// The result of a command: replicated data, never an error.

@@ -53,6 +53,8 @@ pub struct LogPos {
     pub index: u64,
     /// Which command of the entry, from 0.
     pub ordinal: u32,
+    /// The wall-clock time at which the entry was proposed, in Unix milliseconds; 0 if it is unknown.
+    pub wall_ms: u64,
 }
 
 impl LogPos {
@@ -213,7 +215,7 @@ impl State {
     fn dispatch(&self, ctx: Ctx, command: &Command, out: &mut Delta) -> CommandOutcome {
         match command {
             Command::BeginEpoch(cmd) => epoch::begin(self, ctx, cmd, out),
-            Command::AdvanceClock(cmd) => epoch::advance_clock(self, cmd, out),
+            Command::AdvanceClock(cmd) => epoch::advance_clock(self, ctx, cmd, out),
             Command::ReserveIds(cmd) => epoch::reserve_ids(self, cmd, out),
             Command::MarkCheck(cmd) => epoch::mark_check(cmd, out),
             Command::RestoreCluster(cmd) => restore::restore_cluster(self, cmd, out),
@@ -221,6 +223,7 @@ impl State {
             Command::SetStore(cmd) => store::set(self, cmd, out),
             Command::JumpTime(cmd) => time::jump(self, ctx, cmd, out),
             Command::CountTime(cmd) => time::count(self, cmd, out),
+            Command::HoldTime(_) => time::hold(self, out),
             Command::TakeTimeBack(cmd) => time::take_back(self, ctx, cmd, out),
             Command::ExpireTokens(_) => annotation::expire_tokens(self, ctx, out),
             Command::CreateCollection(cmd) => collection::create(self, ctx, cmd, out),

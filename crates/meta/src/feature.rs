@@ -134,6 +134,12 @@ pub const ETCD_AUTH: u32 = 7;
 /// Level 7: etcd's alarm NOSPACE is in the state, and the quota of all keys can count history.
 pub const ETCD_ALARMS: u32 = 7;
 
+/// Level 7: events and audit records store their wall-clock time, and the state stores how far timestamps are ahead of it.
+pub const STORED_TIMES: u32 = 7;
+
+/// Level 7: an operator can hold a clock jump, and can undo a long one after later short ones.
+pub const HELD_JUMPS: u32 = 7;
+
 /// A level that only a newer release supports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(

@@ -27,6 +27,7 @@ pub mod state;
 pub mod text;
 pub mod time;
 pub mod validation;
+mod wall_time;
 
 /// Messages of the Raft log and of the state tables, generated from `proto/quorate/log`.
 #[allow(missing_docs, clippy::all)]

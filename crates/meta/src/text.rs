@@ -152,6 +152,13 @@ pub fn format_duration(ms: u64) -> String {
     }
 }
 
+/// The time of a timestamp in RFC 3339, with milliseconds. Later times than the format has are shown as its last one.
+pub fn rfc3339(time: crate::Ts) -> String {
+    const LAST_MS: u64 = 253_402_300_799_999;
+    let since_epoch = std::time::Duration::from_millis(time.ms().min(LAST_MS));
+    humantime::format_rfc3339_millis(std::time::UNIX_EPOCH + since_epoch).to_string()
+}
+
 /// A part of a whole for people, from thousandths.
 ///
 /// ```

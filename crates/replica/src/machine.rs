@@ -213,6 +213,7 @@ impl MetaMachine {
                     term: term_of(&log_id),
                     index: log_id.index,
                     ordinal: u32::try_from(ordinal).unwrap_or(u32::MAX),
+                    wall_ms: entry.wall_ms,
                 };
                 let is_apart = is_aside && command.is_wide();
                 let (mut outcome, delta) = state.decide(pos, &command.stamped);
@@ -252,7 +253,7 @@ impl MetaMachine {
                     }
                     if let Some(first) = first_deleted(&change) {
                         let delta =
-                            state.record_key_deletion(keys, first, deleter(&command.stamped));
+                            state.record_key_deletion(pos, keys, first, deleter(&command.stamped));
                         run.extend(rows_of(&delta));
                         state.merge_owned(delta.changes);
                     }

@@ -50,6 +50,7 @@ const EXCEPTIONS: &[(&str, Reach)] = &[
     ("/quorate.node.v1.Nodes/Register", Nothing),
     // These are refused unless the clocks jumped.
     ("/quorate.admin.v1.Admin/CountClockJump", Nothing),
+    ("/quorate.admin.v1.Admin/HoldClockJump", Nothing),
     ("/quorate.admin.v1.Admin/TakeBackClockJump", Nothing),
 ];
 

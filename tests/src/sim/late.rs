@@ -26,7 +26,7 @@ pub(super) fn fenced(body: &[u8]) -> Vec<Stamped> {
         .entries
         .iter()
         .filter_map(|entry| match &entry.payload {
-            EntryPayload::Normal(data) => decode_entry(&data.0).ok(),
+            EntryPayload::Normal(data) => decode_entry(&data.0).ok().map(|entry| entry.commands),
             _ => None,
         });
     let commands = entries.flatten();

@@ -58,7 +58,7 @@ pub(super) fn commands(body: &[u8]) -> Vec<(u64, &'static str)> {
     let mut found = Vec::new();
     for entry in &request.entries {
         if let EntryPayload::Normal(data) = &entry.payload
-            && let Ok(commands) = decode_entry(&data.0)
+            && let Ok(commands) = decode_entry(&data.0).map(|entry| entry.commands)
         {
             let names = commands
                 .iter()

@@ -45,9 +45,17 @@ pub async fn save_with(
     path.display().to_string()
 }
 
-/// Copies a file into a cluster. The error is what the command says.
+/// Copies a file into a cluster, at the revision of the file. The error is what the command says.
 async fn copy(cluster: &Cluster, file: &str) -> Result<(), String> {
-    let copied = cluster.cli(&["migrate", "etcd", "--from-file", file]).await;
+    let import = [
+        "migrate",
+        "etcd",
+        "--from-file",
+        file,
+        "--bump-revision",
+        "0",
+    ];
+    let copied = cluster.cli(&import).await;
     match copied.status.success() {
         true => Ok(()),
         false => Err(String::from_utf8_lossy(&copied.stderr).into_owned()),
@@ -198,4 +206,21 @@ async fn a_snapshot_is_imported_with_a_revision_bump_or_a_warning() {
     let mut client = api::kv_client::KvClient::new(connection(&bumped.etcd_endpoints()[0]));
     let error = client.range(old).await.unwrap_err();
     assert!(error.message().contains("compacted"), "{error}");
+}
+
+#[tokio::test]
+async fn a_store_that_is_restored_from_its_own_snapshot_repeats_no_revision() {
+    let old = cluster(1).await;
+    put(&old, "config", "old").await;
+    let file = save(&old, 0).await;
+    let mut seen = put(&old, "config", "lost").await;
+    for _ in 0..2 {
+        let new = cluster(1).await;
+        let output = new.cli(&["migrate", "etcd", "--from-file", &file]).await;
+        assert!(output.status.success(), "{output:?}");
+        let restored = all_at(&new, 0).await;
+        assert_eq!(restored.kvs[0].value, "old");
+        assert!(revision(&restored) > seen);
+        seen = put(&new, "config", "lost again").await;
+    }
 }

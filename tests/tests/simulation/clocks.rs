@@ -4,15 +4,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_leadership::Consistency::Linearizable;
+use quorate_leadership::LeadershipSettings;
 use quorate_meta::Ts;
 use quorate_meta::plan::expiry::TTL;
 use quorate_raft_store::MemberId;
 use quorate_rpc::proto::milvus::common::KeyValuePair;
-use quorate_rpc::proto::quorate::admin::{CountClockJumpRequest, TakeBackClockJumpRequest};
+use quorate_rpc::proto::quorate::admin::{
+    CountClockJumpRequest, HoldClockJumpRequest, TakeBackClockJumpRequest,
+};
 use quorate_rpc::proto::quorate::collection::{AlterCollectionRequest, DescribeCollectionRequest};
 use quorate_rpc::proto::quorate::oracle::AllocTimestampRequest;
 use quorate_tests::sim::client::{Repeat, Session};
-use quorate_tests::sim::replica::{Cluster, Stop};
+use quorate_tests::sim::replica::{Cluster, Running, Stop};
 use quorate_tests::sim::world::Place;
 use quorate_tests::sim::{script, upgrade, workload};
 
@@ -100,6 +103,24 @@ impl Rows {
         }
     }
 
+    /// Stops all replicas, and starts them with clocks that are `down_ms` later.
+    async fn restart_after(&self, down_ms: i64) {
+        let ids = self.cluster.ids();
+        for id in &ids {
+            self.cluster.stop(*id, Stop::Kill).await;
+        }
+        self.set_clocks(&ids, down_ms);
+        for id in ids {
+            self.cluster.start(id).await.unwrap();
+        }
+    }
+
+    fn leader(&self) -> Arc<Running> {
+        self.cluster
+            .running(self.cluster.leader().unwrap())
+            .unwrap()
+    }
+
     async fn change_leader(&self) {
         let leader = self.cluster.leader().unwrap();
         self.cluster.stop(leader, Stop::Kill).await;
@@ -182,6 +203,67 @@ fn an_operator_says_whether_a_week_has_passed() {
         rows.change_leader().await;
         tokio::time::sleep(Duration::from_secs(40)).await;
         rows.lives(row, "with the clocks as they are").await;
+    });
+    assert_eq!(found, Ok(Vec::new()));
+}
+
+// Rules 9.12, 9.13
+#[test]
+fn after_a_weekend_timestamps_are_current_at_once_and_expiry_can_be_held() {
+    const WEEKEND_MS: u64 = 60 * 3_600_000;
+    let found = script(1, 3, |cluster| async move {
+        let rows = Rows::new(&cluster).await;
+        let row = rows.timestamp().await;
+        rows.restart_after(WEEKEND_MS as i64).await;
+        assert!(rows.timestamp().await.ms_since(row) >= WEEKEND_MS);
+        let leader = rows.leader();
+        let held = leader
+            .subsystems
+            .admin
+            .hold_clock_jump(HoldClockJumpRequest {});
+        assert!(held.await.unwrap().jump_ms > 2 * DAY_MS);
+        drop(leader);
+
+        rows.change_leader().await;
+        for id in cluster.ids() {
+            let node = &cluster.running(id).unwrap().subsystems.node;
+            node.apply_settings(LeadershipSettings {
+                clock_confirm: Duration::ZERO,
+                ..(*node.settings()).clone()
+            });
+        }
+        tokio::time::sleep(Duration::from_secs(40)).await;
+        rows.lives(row, "while the jump is held").await;
+        let leader = rows.leader();
+        let alarm = leader.subsystems.node.clock_fault().unwrap();
+        assert!(alarm.contains("holds it"), "{alarm}");
+        let counted = leader
+            .subsystems
+            .admin
+            .count_clock_jump(CountClockJumpRequest {});
+        counted.await.unwrap();
+        assert!(rows.expired_before().await > row);
+    });
+    assert_eq!(found, Ok(Vec::new()));
+}
+
+// Rule 9.12
+#[test]
+fn a_jump_can_be_taken_back_before_the_leader_has_followed_it() {
+    let found = script(1, 3, |cluster| async move {
+        let rows = Rows::new(&cluster).await;
+        let row = rows.timestamp().await;
+        tokio::time::sleep(Duration::from_secs(3)).await;
+        rows.set_clocks(&cluster.ids(), YEAR_MS);
+        let leader = rows.leader();
+        let taken = leader
+            .subsystems
+            .admin
+            .take_back_clock_jump(TakeBackClockJumpRequest {});
+        assert!(taken.await.unwrap().jump_ms > 364 * DAY_MS);
+        tokio::time::sleep(Duration::from_secs(40)).await;
+        assert_eq!(leader.subsystems.node.state().time().ahead_ms, 0);
+        rows.lives(row, "after it was taken back").await;
     });
     assert_eq!(found, Ok(Vec::new()));
 }

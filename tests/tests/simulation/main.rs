@@ -8,6 +8,7 @@ mod clocks;
 mod crashes;
 mod drains;
 mod etcd;
+mod event_times;
 mod orders;
 mod regressions;
 mod restores;

@@ -208,7 +208,7 @@ impl Coordinator {
             listing.choose(state.compactions().filter(is_wanted).cloned())
         };
         let _turn = self.long_answer_permit(rows.len()).await?;
-        let times = self.node.wall_times(&self.state(), consistency)?;
+
         let listed = self.list_each(&rows, listing, |state, row| {
             let plan = row.plan.clone();
             let analysis = state.analysis(plan.plan_id);
@@ -224,8 +224,8 @@ impl Coordinator {
                 outputs: row.outputs().iter().map(|id| id.0).collect(),
                 node_id: DataNodeId::or_zero(row.holder().map(|holder| holder.node)),
                 attempt: row.attempt,
-                started_at: times.at(row.started_at).0,
-                ended_at: times.at(row.ended_at().unwrap_or_default()).0,
+                started_at: state.wall_time(row.started_at).0,
+                ended_at: state.wall_time(row.ended_at().unwrap_or_default()).0,
                 fail_reason: match row.is_live() {
                     true => match analysis {
                         None => {

@@ -6,7 +6,6 @@ use std::sync::Arc;
 
 use prost::Message;
 use quorate_leadership::Consistency::{self, Linearizable};
-use quorate_leadership::WallTimes;
 use quorate_meta::command::{Command, CommandOutcome};
 use quorate_meta::model::{Level, Segment};
 use quorate_meta::pb::{self, CollectionRow, IndexRow, PartitionRow, Remains};
@@ -76,7 +75,7 @@ impl Coordinator {
         let mut room = ResponseBudget::of_whole("specify a collection");
         let mut dropped = Vec::with_capacity(parts.len());
         for part in &parts {
-            let measured = self.measured(part, consistency).await?;
+            let measured = self.measured(part).await?;
             room.take(&measured)?;
             dropped.push(measured);
         }
@@ -114,12 +113,12 @@ impl Coordinator {
             Part { of, kind }
         };
         Ok(PreviewDropResponse {
-            dropped: Some(self.measured(&part, Linearizable).await?),
+            dropped: Some(self.measured(&part).await?),
         })
     }
 
     /// Something that is dropped, or would be, with its rows and bytes.
-    async fn measured(&self, part: &Part, consistency: Consistency) -> Result<Dropped> {
+    async fn measured(&self, part: &Part) -> Result<Dropped> {
         let id = CollectionId(part.of.id);
         let gone = part.of.partitions.iter().filter(|row| row.dropped_at != 0);
         let gone: BTreeSet<i64> = gone.map(|row| row.id).collect();
@@ -141,7 +140,7 @@ impl Coordinator {
             Ok(())
         })
         .await?;
-        let times = self.node.wall_times(&self.state(), consistency)?;
+        let dropped_at = self.state().wall_time(Ts(part.dropped_at())).0;
         Ok(Dropped {
             kind: kind.to_owned(),
             id: own_id,
@@ -150,12 +149,12 @@ impl Coordinator {
             collection: part.of.name.clone(),
             rows,
             bytes,
-            dropped_at: times.at(Ts(part.dropped_at())).0,
-            restorable_until: self.restorable_until(part, &times),
+            dropped_at,
+            restorable_until: self.restorable_until(part),
         })
     }
 
-    fn restorable_until(&self, part: &Part, times: &WallTimes) -> u64 {
+    fn restorable_until(&self, part: &Part) -> u64 {
         let settings = self.settings();
         let state = self.state();
         let dropped_at = part.dropped_at();
@@ -169,8 +168,8 @@ impl Coordinator {
         let tolerance_ms = settings.policy.plan.of(&state, id).gc.drop_tolerance_ms;
         let since = Ts::unless_zero(dropped_at).unwrap_or_else(|| state.now());
         let paused = state.gc_pause(id, state.now()).unwrap_or_default();
-        times
-            .at(since)
+        state
+            .wall_time(since)
             .plus_ms(tolerance_ms.max(paused.ms_since(since)))
             .0
     }

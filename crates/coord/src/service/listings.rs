@@ -217,7 +217,7 @@ impl Coordinator {
         for holder in held {
             *jobs.entry(holder.node).or_default() += 1;
         }
-        let times = self.node.wall_times(&state, consistency)?;
+
         let mut listing = Listing::new(request.limit, IN_PAGES);
         let wanted = state.nodes().filter(|node| node.id.0 > request.after_id);
         for node in listing.choose(wanted) {
@@ -231,10 +231,10 @@ impl Coordinator {
                 session: node.session.clone(),
                 version: node.version.clone(),
                 certificate: node.certificate.clone().unwrap_or_default(),
-                registered_at: times.at(node.registered_at).0,
+                registered_at: state.wall_time(node.registered_at).0,
                 channels: channels.get(&node.id).copied().unwrap_or_default(),
                 jobs: jobs.get(&node.id).copied().unwrap_or_default(),
-                drained_at: times.at(node.drained_at().unwrap_or_default()).0,
+                drained_at: state.wall_time(node.drained_at().unwrap_or_default()).0,
                 role: node.role_name().to_owned(),
                 server_id: server_id(node),
                 heartbeat_age_ms: {

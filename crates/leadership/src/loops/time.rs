@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use quorate_meta::agreed_time::SHORT_MS;
 use quorate_meta::command::Command;
 use quorate_meta::feature::AGREED_TIME;
 use quorate_meta::{Ts, pb};
@@ -12,7 +13,7 @@ use quorate_planted::planted;
 use quorate_replica::clock::WallClocks;
 use tokio::time::Instant;
 
-use crate::clock_gap::{ClockCorrection, ClockGap, SHORT_MS, step};
+use crate::clock_gap::{ClockCorrection, ClockGap, jump, step};
 use crate::epoch::Epoch;
 use crate::error::Result;
 use crate::node::Node;
@@ -41,11 +42,6 @@ impl ClockWatch {
         }
     }
 
-    /// The last timestamp at which the clocks of a majority matched agreed time.
-    pub(crate) fn right_until(&self) -> Ts {
-        *self.right_until.lock()
-    }
-
     /// Records a measured gap, and returns how long it has been stable.
     fn observe(&self, now: Ts, gap: ClockGap, readings: WallClocks) -> Duration {
         if gap == ClockGap::None && readings.reached_ms.is_some() {
@@ -69,6 +65,37 @@ pub(super) async fn run(node: Arc<Node>, epoch: Arc<Epoch>) {
             return;
         }
     }
+}
+
+/// Advances timestamps to the clocks of a majority now, without waiting to see whether their jump lasts.
+///
+/// # Errors
+/// There is no quorum, or leadership was lost.
+pub async fn follow_clocks(node: &Node, epoch: &Epoch) -> Result<()> {
+    let _guard = epoch.clock_watch.comparing.lock().await;
+    let (level, last) = {
+        let state = node.state();
+        (state.feature_level(), state.now())
+    };
+    if level < AGREED_TIME {
+        return Ok(());
+    }
+    epoch.clock.jump_to(last);
+    follow(node, epoch, epoch.clock.wall_clocks()).await
+}
+
+async fn follow(node: &Node, epoch: &Epoch, readings: WallClocks) -> Result<()> {
+    let (right_until, now) = (*epoch.clock_watch.right_until.lock(), epoch.clock.stamp());
+    let Some((to, command)) = jump(node.state().time(), right_until, now, readings) else {
+        return Ok(());
+    };
+    tracing::warn!(
+        ahead_ms = to.ms_since(now),
+        "the clocks are ahead of the cluster's time"
+    );
+    epoch.propose_fenced_at(to, command).await?;
+    epoch.clock.jump_to(to);
+    Ok(())
 }
 
 /// Compares the clocks with agreed time, and makes the correction that is due.
@@ -103,18 +130,7 @@ pub async fn correct_clocks(node: &Node, epoch: &Epoch) -> Result<()> {
         return epoch.clock.persist_time(PERSIST_INTERVAL).await;
     }
     match step {
-        ClockCorrection::Follow(ahead_ms) => {
-            tracing::warn!(ahead_ms, "the clocks are ahead of the cluster's time");
-            let since = Ts::from_ms(watch.right_until().ms() + 1).min(now);
-            let to = readings.reached_ms.map_or(now, Ts::from_ms).max(now);
-            let command = Command::JumpTime(pb::JumpTime {
-                from: now.0,
-                since: since.0,
-                ahead_ms,
-            });
-            epoch.propose_fenced_at(to, command).await?;
-            epoch.clock.jump_to(to);
-        }
+        ClockCorrection::Follow => follow(node, epoch, readings).await?,
         ClockCorrection::Count(passed_ms) => {
             tracing::info!(passed_ms, "clock jump settled");
             let command = Command::CountTime(pb::CountTime { passed_ms });

@@ -188,6 +188,7 @@ pub(super) fn record_action(
         at: ctx.now.0,
         who: cmd.who.clone(),
         what: cmd.what.clone(),
+        wall_ms: super::events::time_to_store(state, state.feature_level(), ctx.pos.wall_ms),
     };
     out.changes.push(StateChange::Action(number, action));
     CommandOutcome::Done(pb::Reply {

@@ -37,6 +37,7 @@ pub(super) fn begin(
 /// which starts at it, hands out none of them again.
 pub(super) fn advance_clock(
     state: &State,
+    ctx: Ctx,
     cmd: &pb::AdvanceClock,
     out: &mut Delta,
 ) -> CommandOutcome {
@@ -46,6 +47,7 @@ pub(super) fn advance_clock(
     let mut row = state.singleton;
     row.clock_bound = cmd.bound;
     out.changes.push(StateChange::Singleton(row));
+    super::time::record_lead(state, ctx, out);
     CommandOutcome::done()
 }
 

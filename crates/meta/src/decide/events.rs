@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use super::Ctx;
+use super::{Ctx, LogPos};
 use crate::command::Command;
 use crate::feature;
 use crate::id::{CollectionId, DataNodeId};
@@ -45,7 +45,18 @@ pub(super) fn tell(state: &State, ctx: Ctx, command: &Command, out: &mut Delta) 
     if let Command::NoteReplicas(note) = command {
         told.extend(super::replicas::new_outage(state, note));
     }
-    record(state, ctx.now, told, out);
+    if !told.is_empty() {
+        let wall_ms = time_to_store(state, level, ctx.pos.wall_ms);
+        record(state, ctx.now, wall_ms, told, out);
+    }
+}
+
+/// The wall-clock time to store with an event or audit record whose entry was proposed at `wall_ms`.
+pub(super) fn time_to_store(state: &State, level: u32, wall_ms: u64) -> u64 {
+    match level >= feature::STORED_TIMES && wall_ms > 0 {
+        true => state.next_event_ms(wall_ms),
+        false => 0,
+    }
 }
 
 /// The events of one changed row.
@@ -241,7 +252,13 @@ fn build_failed(state: &State, command: &Command, build: &IndexBuild) -> Option<
 impl State {
     /// What a change of the store behind etcd's API adds to the events: something if it has deleted many keys. `keys` are
     /// their numbers before and after it, `first` is the first key that was to go, and `who` did it.
-    pub fn record_key_deletion(&self, keys: (u64, u64), first: &[u8], who: &str) -> Delta {
+    pub fn record_key_deletion(
+        &self,
+        pos: LogPos,
+        keys: (u64, u64),
+        first: &[u8],
+        who: &str,
+    ) -> Delta {
         let mut delta = Delta::default();
         let deleted = keys.0.saturating_sub(keys.1);
         let is_large = deleted >= KEYS_MANY || keys.1 == 0 && deleted >= KEYS_LAST;
@@ -252,7 +269,8 @@ impl State {
                 who: who.to_owned(),
                 ..event(EventCode::KeysDeleted)
             };
-            record(self, self.now(), vec![told], &mut delta);
+            let wall_ms = time_to_store(self, self.feature_level(), pos.wall_ms);
+            record(self, self.now(), wall_ms, vec![told], &mut delta);
         }
         delta
     }
@@ -263,10 +281,7 @@ fn shorten(text: &mut String) {
 }
 
 /// Writes events at the time `now`, and forgets those that are too many or too old.
-fn record(state: &State, now: Ts, mut told: Vec<EventRow>, out: &mut Delta) {
-    if told.is_empty() {
-        return;
-    }
+fn record(state: &State, now: Ts, wall_ms: u64, mut told: Vec<EventRow>, out: &mut Delta) {
     told.truncate(AT_ONCE_MAX);
     let first = state.next_event();
     let mut windows = out.changes.iter_mut().filter_map(|change| match change {
@@ -297,7 +312,7 @@ fn record(state: &State, now: Ts, mut told: Vec<EventRow>, out: &mut Delta) {
         out.changes.extend(gone);
     }
     for (number, mut row) in (first..).zip(told) {
-        row.at = row.at.max(now.0);
+        (row.at, row.wall_ms) = (row.at.max(now.0), wall_ms);
         for text in [&mut row.name, &mut row.text, &mut row.who] {
             shorten(text);
         }

@@ -48,6 +48,8 @@ struct Store {
     state: State,
     rows: BTreeMap<Vec<u8>, Vec<u8>>,
     index: u64,
+    /// The wall-clock time of the next entries.
+    wall_ms: u64,
     term: u64,
     reader: reader::Reader,
 }
@@ -58,6 +60,7 @@ impl Store {
             state: State::new(),
             rows: BTreeMap::new(),
             index: 0,
+            wall_ms: 0,
             term: 1,
             reader: reader::Reader::default(),
         };
@@ -77,14 +80,18 @@ impl Store {
         handoffs
     }
 
-    fn apply_and_tell(&mut self, stamped: &pb::Stamped) -> (CommandOutcome, Vec<Handoff>) {
-        self.index += 1;
-        let pos = LogPos {
+    fn pos(&self) -> LogPos {
+        LogPos {
             term: self.term,
             index: self.index,
             ordinal: 0,
-        };
-        let (outcome, delta) = self.state.decide(pos, stamped);
+            wall_ms: self.wall_ms,
+        }
+    }
+
+    fn apply_and_tell(&mut self, stamped: &pb::Stamped) -> (CommandOutcome, Vec<Handoff>) {
+        self.index += 1;
+        let (outcome, delta) = self.state.decide(self.pos(), stamped);
         let before = Before::of(&self.state, &delta);
         self.state.merge(&delta);
         for row in delta.changes.iter().flat_map(StateChange::to_rows) {

@@ -1,8 +1,9 @@
 //! Commands that adjust agreed time (`docs/rules.md` §9).
 
 use super::{Ctx, RejectReason, reject};
+use crate::agreed_time::SHORT_MS;
 use crate::command::CommandOutcome;
-use crate::feature::AGREED_TIME;
+use crate::feature::{AGREED_TIME, HELD_JUMPS, STORED_TIMES};
 use crate::pb;
 use crate::state::{Delta, State, StateChange, StateEvent};
 use crate::time::Ts;
@@ -50,8 +51,40 @@ pub(super) fn count(state: &State, cmd: &pb::CountTime, out: &mut Delta) -> Comm
     if time.ahead_ms == 0 {
         return CommandOutcome::already();
     }
+    let earlier = (time.counted_ms, time.counted_since_ms);
     time.count(cmd.passed_ms);
+    // Every election in an idle cluster causes a short jump, which must not take the place of the one to undo.
+    if state.feature_level() >= HELD_JUMPS && cmd.passed_ms <= SHORT_MS && earlier.0 > SHORT_MS {
+        (time.counted_ms, time.counted_since_ms) = earlier;
+    }
     put(time, out)
+}
+
+/// Keeps the leader from counting the pending jump.
+pub(super) fn hold(state: &State, out: &mut Delta) -> CommandOutcome {
+    let mut time = state.time.clone();
+    let problem = if state.feature_level() < HELD_JUMPS {
+        "a clock jump cannot be held until every replica supports it; raise quorate.clock.confirmTime, or run \
+         `quorate clock take-back`"
+    } else if time.is_held {
+        return CommandOutcome::already();
+    } else if time.ahead_ms > 0 {
+        time.is_held = true;
+        return put(time, out);
+    } else if time.counted_ms > 0 {
+        "the last clock jump is already counted; `quorate clock take-back` undoes it"
+    } else {
+        "no clock jump is waiting to be counted"
+    };
+    reject(RejectReason::IllegalState, problem)
+}
+
+/// Records how far timestamps are ahead of the clocks, if that has changed.
+pub(super) fn record_lead(state: &State, ctx: Ctx, out: &mut Delta) {
+    if state.feature_level() >= STORED_TIMES && ctx.pos.wall_ms > 0 {
+        let time = state.time.with_lead(ctx.now.ms(), ctx.pos.wall_ms);
+        out.changes.extend(time.map(StateChange::Time));
+    }
 }
 
 /// Sets agreed time back, because less time has passed than was counted.

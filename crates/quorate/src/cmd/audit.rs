@@ -1,5 +1,7 @@
 //! `quorate audit`: shows the audit trail of operator actions.
 
+use quorate_meta::Ts;
+use quorate_meta::text::rfc3339;
 use quorate_rpc::proto::quorate::admin::{Action, ListAuditRequest};
 use quorate_rpc::{ClientError, Retry};
 use serde::Serialize;
@@ -16,6 +18,8 @@ use crate::error::CliError;
 struct ActionView {
     number: u64,
     at: u64,
+    /// The same time in RFC 3339.
+    time: String,
     who: String,
     what: String,
     outcome: String,
@@ -86,6 +90,7 @@ fn view_of(action: Action) -> ActionView {
     ActionView {
         number: action.number,
         at: action.at,
+        time: rfc3339(Ts(action.at)),
         who: action.who,
         what: action.what,
         outcome: action.outcome,

@@ -1,5 +1,7 @@
 //! `quorate events`: shows the cluster's event log.
 
+use quorate_meta::Ts;
+use quorate_meta::text::rfc3339;
 use quorate_rpc::proto::quorate::admin::{Event, ListEventsRequest};
 use quorate_rpc::{ClientError, Retry};
 use serde::Serialize;
@@ -16,6 +18,8 @@ use crate::error::CliError;
 struct EventView {
     number: u64,
     at: u64,
+    /// The same time in RFC 3339.
+    time: String,
     kind: String,
     /// What it is exactly, for scripts.
     event: String,
@@ -38,6 +42,7 @@ impl From<Event> for EventView {
         Self {
             number: event.number,
             at: event.at,
+            time: rfc3339(Ts(event.at)),
             kind: event.kind,
             event: event.event,
             text: event.text,
@@ -88,6 +93,7 @@ pub(crate) async fn run(
             from: wanted.from,
             since_seconds: wanted.since_seconds,
             kinds: wanted.kinds,
+            with_leaders: false,
         };
         let reply = client.call(Retry::Idempotent, |leader| {
             let request = request.clone();

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use quorate_meta::Ts;
+use quorate_meta::text::rfc3339;
 use quorate_rpc::proto::quorate::admin::{
     CreateTokenRequest, ListTokensRequest, RevokeTokenRequest, Token,
 };
@@ -55,6 +57,9 @@ struct TokenView {
     created_by: String,
     created_at: u64,
     expires_at: u64,
+    /// The same times in RFC 3339.
+    created: String,
+    expires: String,
     expired: bool,
     /// What the keys begin with for which alone it counts; empty: it counts for everything.
     key_prefixes: Vec<String>,
@@ -191,6 +196,8 @@ fn view_of(token: Token) -> TokenView {
         created_by: token.created_by,
         created_at: token.created_at,
         expires_at: token.expires_at,
+        created: rfc3339(Ts(token.created_at)),
+        expires: rfc3339(Ts(token.expires_at)),
         expired: token.expired,
         key_prefixes: token.key_prefixes,
         secret: None,

@@ -12,6 +12,8 @@ use super::etcd::{etcd_change, is_wide};
 pub(super) struct DecodedEntry {
     pub(super) log_id: LogId,
     pub(super) commands: Vec<EntryCommand>,
+    /// When it was proposed, in Unix milliseconds; 0 if that is unknown.
+    pub(super) wall_ms: u64,
     /// Whether somebody here waits for the reply.
     pub(super) is_awaited: bool,
 }
@@ -27,13 +29,15 @@ impl DecodedEntry {
     /// The entry can't be read, or is of a newer release.
     pub(super) fn read(entry: &AppliedEntry) -> io::Result<Self> {
         let log_id = entry.log_id;
-        let commands = decode_entry(&entry.payload).map_err(|error| unreadable(&log_id, &error))?;
+        let pb::Entry { commands, wall_ms } =
+            decode_entry(&entry.payload).map_err(|error| unreadable(&log_id, &error))?;
         let read = |stamped: pb::Stamped| EntryCommand {
             change: etcd_change(&stamped),
             stamped,
         };
         Ok(Self {
             log_id,
+            wall_ms,
             commands: commands.into_iter().map(read).collect(),
             is_awaited: entry.is_awaited,
         })

@@ -185,6 +185,7 @@ mod tests {
                 term: 1,
                 index,
                 ordinal: 0,
+                wall_ms: 0,
             };
             let (_, delta) = state.decide(pos, &unfenced(Ts::from_ms(index), command));
             state.merge(&delta);

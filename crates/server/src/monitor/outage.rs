@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use quorate_meta::Ts;
 use quorate_meta::pb::Outage;
 use quorate_raft_store::MemberId;
 use quorate_rpc::proto::quorate::peer::ServiceGap;
@@ -26,16 +27,16 @@ const REPORTED_MS: std::ops::Range<u64> = 2_000..60_000;
 pub(super) fn observe(replica: &Replica) {
     let node = replica.node();
     let (now_ms, served_ago) = (node.clocks_ms(), replica.served_ago());
-    let mut gap = replica.health().last_gap.lock().clone().unwrap_or_else(|| {
-        let state = node.state();
-        // The last timestamp of a newly restored cluster comes from the source cluster, so it marks no outage.
-        let last = state.pending_restore().is_none().then(|| state.now().ms());
-        ServiceGap {
-            from_ms: last.map_or(0, |last| state.time().wall_ms(last)),
+    let mut gap = replica
+        .health()
+        .last_gap
+        .lock()
+        .clone()
+        .unwrap_or_else(|| ServiceGap {
+            from_ms: node.last_time_before_start().map_or(0, Ts::ms),
             is_from_log: true,
             ..ServiceGap::default()
-        }
-    });
+        });
     match served_ago {
         Some(ago) if ago < GAP_MIN && gap.until_ms == 0 => gap.until_ms = now_ms,
         Some(ago) if ago >= GAP_MIN && gap.until_ms != 0 => {

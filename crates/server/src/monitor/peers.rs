@@ -65,22 +65,21 @@ pub(super) async fn watch(replica: &Replica) -> Infallible {
             continue;
         }
         let applied = replica.node().applied_index();
-        let requests = links.iter().map(async |(id, peer)| {
-            let response = async { peer.first_link(TIMEOUT).await?.health(TIMEOUT).await };
-            (*id, response.await)
-        });
-        let responses = join_all(requests).await;
         let others: Vec<MemberId> = consensus.other_voters().iter().map(|it| it.id).collect();
         let voters = others.len() + usize::from(consensus.is_voter());
         replica.clocks().set_voters(voters, &others);
-        for (id, response) in &responses {
-            if let Ok(response) = response
+        let requests = links.iter().map(async |(id, peer)| {
+            let response = async { peer.first_link(TIMEOUT).await?.health(TIMEOUT).await }.await;
+            // A new leader may be waiting for this clock, so a silent peer must not delay it.
+            if let Ok(response) = &response
                 && response.wall_ms > 0
                 && others.contains(id)
             {
                 replica.clocks().set_member_clock(*id, response.wall_ms);
             }
-        }
+            (*id, response)
+        });
+        let responses = join_all(requests).await;
         replica.node().check_clocks();
         let mut peers = replica.health().peers.lock();
         let mut silent = replica.health().silent.lock();

@@ -156,6 +156,7 @@ impl JobLeader for Arc<World> {
             term: 1,
             index: self.log_index.fetch_add(1, Ordering::Relaxed),
             ordinal: 0,
+            wall_ms: 0,
         };
         let now = self.now();
         let mut state = self.state.write();

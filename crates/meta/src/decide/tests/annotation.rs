@@ -30,6 +30,7 @@ fn two_writes_of_one_entry_have_their_own_revisions() {
         term: 1,
         index: 5,
         ordinal,
+        wall_ms: 0,
     };
     assert!(pos(0).revision() < pos(1).revision());
     assert!(state.now().is_zero());

@@ -146,7 +146,9 @@ fn below_the_level_nothing_is_told() {
     let refused = store.refused(note(1, "a", true, "clock"));
     assert_eq!(refused, RejectReason::IllegalState);
     assert_eq!(
-        store.state.record_key_deletion((5000, 0), b"", ""),
+        store
+            .state
+            .record_key_deletion(store.pos(), (5000, 0), b"", ""),
         Delta::default()
     );
     assert!(store.told().is_empty());
@@ -256,7 +258,7 @@ fn only_a_large_deletion_of_keys_is_told() {
     let store = Store::with_events();
     let told = |keys| {
         let mut state = store.state.clone();
-        state.merge(&state.record_key_deletion(keys, b"by-dev/", "ops"));
+        state.merge(&state.record_key_deletion(Store::new().pos(), keys, b"by-dev/", "ops"));
         let event = state.events_of(EventKind::Keys).next();
         event.map(|(_, row)| (row.sentence(), row.who.clone()))
     };

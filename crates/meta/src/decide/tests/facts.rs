@@ -211,6 +211,7 @@ fn is_refused_ahead(store: &Store, command: Command) -> bool {
         term: store.term,
         index: store.index + 1,
         ordinal: 0,
+        wall_ms: 0,
     };
     let outcome = store
         .state

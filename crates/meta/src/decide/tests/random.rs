@@ -31,6 +31,7 @@ fn any_command() -> impl Strategy<Value = Command> {
         }),
         (0u64..1 << 40).prop_map(|passed_ms| Command::CountTime(pb::CountTime { passed_ms })),
         (0u64..1 << 40).prop_map(|behind_ms| Command::TakeTimeBack(pb::TakeTimeBack { behind_ms })),
+        Just(Command::HoldTime(pb::HoldTime {})),
         (0u64..50).prop_map(|count| Command::ReserveIds(pb::ReserveIds { count })),
         (id.clone(), "[ab]").prop_map(|(id, name)| create(id, &name, &["ch", "ch2"])),
         id.clone()
@@ -504,7 +505,7 @@ proptest! {
     #[test]
     fn entries_and_outcomes_round_trip(commands in prop::collection::vec(any_command(), 0..10), at: u64) {
         let stamped: Vec<_> = commands.into_iter().map(|c| fenced(at, Ts(at), c)).collect();
-        prop_assert_eq!(&decode_entry(&encode_entry(stamped.clone())).unwrap(), &stamped);
+        prop_assert_eq!(&decode_entry(&encode_entry(stamped.clone())).unwrap().commands, &stamped);
         let mut store = Store::new();
         let outcomes: Vec<_> = stamped.iter().map(|s| store.apply(s)).collect();
         prop_assert_eq!(decode_outcomes(&encode_outcomes(&outcomes)).unwrap(), outcomes);

@@ -1,7 +1,8 @@
 //! Agreed time, by which ages are judged.
 
 use super::*;
-use crate::feature::AGREED_TIME;
+use crate::feature::{AGREED_TIME, HELD_JUMPS, STORED_TIMES};
+use crate::model::EventKind;
 
 const HOUR: u64 = 3_600_000;
 const YEAR: u64 = 365 * 24 * HOUR;
@@ -22,6 +23,10 @@ fn take_back(behind_ms: u64) -> Command {
     Command::TakeTimeBack(pb::TakeTimeBack { behind_ms })
 }
 
+fn hold() -> Command {
+    Command::HoldTime(pb::HoldTime {})
+}
+
 impl Store {
     fn at(&mut self, ms: u64, command: Command) -> CommandOutcome {
         self.apply(&unfenced(Ts::from_ms(ms), command))
@@ -31,7 +36,7 @@ impl Store {
 #[test]
 fn an_older_replica_gets_to_see_none_of_it() {
     let mut store = Store::new();
-    for command in [jump(1000, YEAR), count(YEAR), take_back(YEAR)] {
+    for command in [jump(1000, YEAR), count(YEAR), take_back(YEAR), hold()] {
         assert_eq!(store.refused(command), RejectReason::IllegalState);
     }
 }
@@ -70,4 +75,61 @@ fn what_cannot_be_taken_back_is_refused() {
     assert_eq!(store.refused(take_back(0)), RejectReason::IllegalState);
     assert_eq!(store.refused(jump(YEAR, HOUR)), RejectReason::Invalid);
     assert_eq!(store.refused(jump(10, 0)), RejectReason::Invalid);
+}
+
+// Rule 9.12
+#[test]
+fn a_pending_jump_can_be_held_and_a_counted_one_undone_after_an_election() {
+    let mut store = Store::new();
+    store.done(raise(HELD_JUMPS));
+    assert_eq!(store.refused(hold()), RejectReason::IllegalState);
+    store.at(YEAR, jump(2000, YEAR));
+    store.done(hold());
+    assert!(store.reloaded().time().is_held);
+    store.done(count(YEAR));
+    assert!(!store.state.time().is_held);
+    assert_eq!(store.refused(hold()), RejectReason::IllegalState);
+
+    store.at(YEAR + 30_000, jump(YEAR + 10_000, 20_000));
+    store.done(count(20_000));
+    store.done(take_back(0));
+    assert_eq!(store.state.time().skipped_ms, YEAR);
+    assert!(store.state.age_ms(Ts::from_ms(1000), store.state.now()) < HOUR);
+}
+
+// Rule 9.15
+#[test]
+fn an_event_stores_the_time_of_its_entry_once_every_replica_does() {
+    let mut store = Store::new();
+    let record = |store: &mut Store, wall_ms| {
+        store.wall_ms = wall_ms;
+        store.at(YEAR, Command::RecordAction(pb::RecordAction::default()));
+        let state = store.reloaded();
+        let (_, row) = state.events_of(EventKind::Action).next_back().unwrap();
+        row.time().ms()
+    };
+    store.done(raise(STORED_TIMES - 1));
+    assert_eq!(record(&mut store, HOUR), YEAR);
+    store.done(raise(STORED_TIMES));
+    assert_eq!(record(&mut store, 2 * HOUR), 2 * HOUR);
+    assert_eq!(record(&mut store, 2 * HOUR - 300), 2 * HOUR, "clock skew");
+    assert_eq!(record(&mut store, HOUR), HOUR, "the clocks were set back");
+}
+
+// Rule 9.15
+#[test]
+fn only_later_timestamps_are_shown_earlier_after_the_clocks_are_set_back() {
+    let mut store = Store::new();
+    store.done(raise(STORED_TIMES));
+    for (at_ms, wall_ms) in [(YEAR, YEAR), (YEAR + HOUR, HOUR)] {
+        store.wall_ms = wall_ms;
+        let bound = Ts::from_ms(at_ms + 1000).0;
+        store.at(at_ms, Command::AdvanceClock(pb::AdvanceClock { bound }));
+    }
+    let state = store.reloaded();
+    let shown = |ms| state.wall_time(Ts::from_ms(ms)).ms();
+    assert_eq!(
+        [0, YEAR + HOUR, YEAR + 2 * HOUR].map(shown),
+        [0, YEAR + HOUR, 2 * HOUR]
+    );
 }

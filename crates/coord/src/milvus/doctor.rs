@@ -1,16 +1,24 @@
 //! Checks the metadata of a Milvus of any release, while it runs. Nothing is written, to its keys or its object store.
 //!
+//! `stored/tables.rs` describes the tables, and `references.rs` the references between them, which `join.rs` checks in
+//! both directions. `rules.rs` and `segments.rs` compare values, and `bucket.rs` and `strays.rs` the files.
+//!
 //! All keys are read at one revision. Milvus makes some changes in several steps, and deletes files after their
-//! metadata has changed, so a segment that looks damaged is checked again at the latest revision. What this release
+//! metadata has changed, so every problem but a corrupt value is checked again at the latest revision. What this release
 //! does not understand is reported as not checked.
 
 mod bucket;
 mod catalog;
+mod checks;
 mod findings;
+mod join;
 mod recheck;
+mod references;
 mod roots;
+mod rules;
 mod segments;
 mod sessions;
+mod strays;
 mod survey;
 #[cfg(test)]
 mod tests;
@@ -22,19 +30,21 @@ use quorate_etcd::api::RangeRequest;
 use quorate_rpc::proto::quorate::doctor::MilvusReport;
 
 use super::MilvusKeys;
-use super::stored::{KeyReader, SegmentPage};
+use super::stored::{KeyReader, State, StoredSegments};
 use crate::outbound::objects::{Objects, ObjectsError};
 use bucket::Inventory;
 use catalog::Catalog;
 use findings::Findings;
-use segments::SegmentChecks;
-use survey::Survey;
+use join::Targets;
+use segments::{CheckedPage, SegmentTotals};
+use strays::Strays;
 
-pub use super::stored::KeySource;
-pub use catalog::CHECKPOINT_LAG_MAX;
-pub use findings::{Check, EXAMPLES_MAX, Severity, counted, format_age};
+pub use super::stored::{DecodedKey, HeldCollection, KeySource, decode_key};
+pub use checks::{Check, Severity};
+pub use findings::{EXAMPLES_MAX, counted, format_age};
 pub use quorate_etcd_server::{EtcdError, EtcdResult};
 pub use roots::{Roots, find_roots};
+pub use rules::CHECKPOINT_LAG_MAX;
 pub use sessions::{Session, find_sessions};
 
 /// Segments read at a time.
@@ -68,6 +78,25 @@ pub struct Patient<'a> {
     pub is_live: bool,
 }
 
+impl Patient<'_> {
+    fn root_path(&self) -> &str {
+        self.root_path.trim_end_matches('/')
+    }
+
+    /// A reader at the store's current revision.
+    async fn reader(&self) -> EtcdResult<KeyReader<'_>> {
+        let probe = self.source.range(RangeRequest {
+            key: MilvusKeys::new(self.root_path).session("id").into(),
+            ..RangeRequest::default()
+        });
+        Ok(KeyReader {
+            source: self.source,
+            revision: probe.await?.header.map_or(0, |header| header.revision),
+            is_paced: self.is_live,
+        })
+    }
+}
+
 /// Checks a Milvus deployment.
 ///
 /// # Errors
@@ -83,66 +112,118 @@ pub async fn examine(patient: &Patient<'_>) -> Result<MilvusReport, DoctorError>
 }
 
 async fn examine_once(patient: &Patient<'_>) -> Result<MilvusReport, DoctorError> {
-    let root_path = patient.root_path.trim_end_matches('/');
-    let keys = &MilvusKeys::new(root_path);
-    let probe = patient.source.range(RangeRequest {
-        key: keys.session("id").into(),
-        ..RangeRequest::default()
-    });
-    let reader = &KeyReader {
-        source: patient.source,
-        revision: probe.await?.header.map_or(0, |header| header.revision),
-        is_paced: patient.is_live,
-    };
+    let (reader, root_path) = (&patient.reader().await?, patient.root_path());
     let mut findings = Findings::default();
-    let mut survey = Survey::read(reader, keys, root_path).await?;
-    let catalog = Catalog::read(reader, keys, &mut findings).await?;
-    let objects = patient
-        .objects
-        .as_ref()
-        .filter(|_| !survey.has_quorate_datacoord);
-    let mut inventory = objects.map(|_| Inventory::default());
-    let mut checks = SegmentChecks::new(&catalog);
-    let mut next = Some(String::new());
-    while let Some(from) = next {
-        let page = SegmentPage::read(reader, keys, &from, PAGE).await?;
-        survey.add_page(&page);
-        checks.add_page(&page, &mut findings);
-        if let Some(inventory) = &mut inventory {
-            inventory.add_page(&page, &catalog);
-        }
-        next = page.next;
-    }
-    if !survey.has_metadata() {
+    let mut catalog = Catalog::read(reader, root_path, &mut findings).await?;
+    let objects = patient.objects.as_ref();
+    let objects = objects.filter(|_| !catalog.survey.has_quorate_datacoord);
+    let mut inventory = objects.map(|_| Inventory::new(&catalog));
+    let totals = check_keys(
+        patient,
+        reader,
+        &mut catalog,
+        inventory.as_mut(),
+        &mut findings,
+    )
+    .await?;
+    if !catalog.survey.has_metadata() {
         return Err(DoctorError::NoMilvus(root_path.to_owned()));
     }
-    let totals = checks.finish(&mut findings);
-    catalog.check(&survey, &totals, &mut findings);
+    let collections = catalog.collections.values();
     let mut report = MilvusReport {
         root_path: root_path.to_owned(),
         revision: reader.revision,
-        collections: catalog
-            .root
-            .collections
-            .values()
-            .filter(|it| !it.is_dropped())
-            .count() as u64,
+        collections: collections.filter(|it| it.state > State::Dropping).count() as u64,
         live_segments: totals.live,
         dropped_segments: totals.dropped,
         ..MilvusReport::default()
     };
-    match objects.zip(inventory) {
-        Some((objects, inventory)) => {
-            let compared = inventory.compare(objects, &catalog, &survey, &mut findings);
-            (report.files, report.storage) = compared.await?;
-        }
-        None if survey.has_quorate_datacoord => {}
-        None => findings.not_checked(
-            "files: run `quorate doctor --object-store URL` with Milvus's bucket and minio.rootPath",
-        ),
+    if let Some((objects, inventory)) = objects.zip(inventory) {
+        let strays = Strays::new(&catalog, patient.is_live);
+        let compared = inventory.compare(objects, &catalog, &totals, strays, &mut findings);
+        (report.files, report.storage) = compared.await?;
     }
-    recheck::confirm(patient, keys, &catalog, &mut findings).await?;
+    list_not_checked(&catalog, objects.is_some(), &mut findings);
+    let survey = std::mem::take(&mut catalog.survey);
+    // The recheck reads its own.
+    drop(catalog);
+    findings.discard(|check| {
+        check
+            .obsolete_since()
+            .is_some_and(|it| survey.is_at_least(it))
+    });
+    recheck::confirm(patient, &totals, &mut findings).await?;
     survey.finish(&mut report, &mut findings);
     findings.finish(&mut report);
     Ok(report)
+}
+
+/// Checks the segments, and then the catalog, whose checks depend on the release that the segments show.
+async fn check_keys(
+    patient: &Patient<'_>,
+    reader: &KeyReader<'_>,
+    catalog: &mut Catalog,
+    mut inventory: Option<&mut Inventory>,
+    findings: &mut Findings,
+) -> EtcdResult<SegmentTotals> {
+    let keys = &MilvusKeys::new(patient.root_path);
+    let targets = &Targets::of(&catalog.rows);
+    let mut totals = SegmentTotals::default();
+    let mut next = Some(String::new());
+    while let Some(from) = next {
+        let stored = StoredSegments::read(reader, keys, &from, PAGE).await?;
+        catalog.survey.add_sizes(&stored);
+        let checked = CheckedPage::of(stored, keys, (catalog, targets), findings);
+        catalog.survey.add_page(&checked.page);
+        checked.page.segments.values().for_each(|it| totals.add(it));
+        if let Some(inventory) = &mut inventory {
+            inventory.add_page(&checked);
+        }
+        findings.suspect_all(checked.suspects);
+        next = checked.page.next;
+    }
+    findings.suspect_all(totals.check_compactions(catalog));
+    findings.suspect_all(rules::check_catalog(
+        catalog,
+        targets,
+        &totals,
+        patient.is_live,
+    ));
+    Ok(totals)
+}
+
+/// What no run can find, and what this one had no access to.
+fn list_not_checked(catalog: &Catalog, has_files: bool, findings: &mut Findings) {
+    let mut dropping = catalog
+        .collections
+        .values()
+        .filter(|it| it.state == State::Dropping);
+    let is_quorate = catalog.survey.has_quorate_datacoord;
+    for (applies, text) in [
+        (
+            !has_files && !is_quorate,
+            "files: run `quorate doctor --object-store URL` with Milvus's bucket and minio.rootPath",
+        ),
+        (
+            is_quorate && !catalog.has_held_rows,
+            "segments, indexes and channels: Quorate is the DataCoord, so run `quorate doctor` on its cluster",
+        ),
+        (
+            catalog.now_ms.is_none(),
+            "the age of checkpoints, drops and files: Milvus's kv/gid/timestamp key is missing",
+        ),
+        (
+            dropping.any(|it| it.dropped_at.is_none()),
+            "whether some dropping collections are stuck: the time of the drop is unknown",
+        ),
+        (
+            true,
+            "the contents of files, the message queue, and lost keys that nothing refers to, such as a grant or the \
+             load of one partition",
+        ),
+    ] {
+        if applies {
+            findings.not_checked(text);
+        }
+    }
 }

@@ -7,18 +7,13 @@ use quorate_meta::text::truncate;
 use quorate_rpc::proto::milvus::data::{SegmentInfo, SegmentLevel};
 
 use super::from_keys::SegmentKeys;
-use super::keys::{MilvusKeys, SessionValue};
+use super::keys::{MilvusKeys, SessionValue, table};
+use super::stored::tables::{TABLES, find_table};
 
 /// The supported release.
 pub(super) const SUPPORTED: &str = "2.3.5";
 /// The highest index engine version that it writes.
 const ENGINE_VERSION_MAX: i32 = 1;
-
-/// Tables beside `datacoord-meta` that only later releases write, each with the first such release.
-pub(super) const LATER_TABLES: [(&str, &str); 2] = [
-    ("streamingcoord-meta", "2.5"),
-    ("streamingnode-meta", "2.5"),
-];
 
 /// A Milvus process of an unsupported release.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -94,18 +89,21 @@ pub(super) fn written_by(release: &str, evidence: &str) -> String {
 
 /// The first release that writes a table below `datacoord-meta`, if it is known.
 pub(super) fn release_of_table(name: &str) -> Option<&'static str> {
-    match name {
-        "compaction-task"
-        | "import-job"
-        | "import-task"
-        | "preimport-task"
-        | "analyze-task"
-        | "partition-stats"
-        | "current-partition-stats-version" => Some("2.4"),
-        "bm25log" | "stats-task" => Some("2.5"),
-        "snapshot" | "copy-segment-job" => Some("2.6"),
-        _ => None,
-    }
+    find_table(&format!("{}/{name}/", table::OWN_ROOT))?.0.since
+}
+
+/// Tables beside `datacoord-meta` that only later releases write, each with the first such release.
+pub(super) fn later_tables() -> impl Iterator<Item = (&'static str, &'static str)> {
+    let all = TABLES
+        .iter()
+        .filter_map(|it| Some((it.keys.first()?.0, it.since?)));
+    all.filter(|(prefix, _)| !prefix.contains('/'))
+}
+
+/// The major and minor number of a release, such as `v2.5.4` or `2.6 or later`.
+pub(super) fn minor_release(release: &str) -> Option<(u32, u32)> {
+    let mut numbers = core_of(release).split(['.', ' ']).map(str::parse);
+    Some((numbers.next()?.ok()?, numbers.next()?.ok()?))
 }
 
 /// The obstacle for a segment that a later release has written.

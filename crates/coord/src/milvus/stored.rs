@@ -1,7 +1,12 @@
 //! Reads Milvus's metadata from its keys, wherever they are: in this cluster, in an etcd cluster, or in a file.
 
 mod collections;
+mod display;
+mod held;
+mod row;
 mod segments;
+pub(super) mod tables;
+mod values;
 
 use std::time::Duration;
 
@@ -15,7 +20,13 @@ use tokio::time::{Instant, sleep};
 use crate::coordinator::Coordinator;
 
 pub(super) use collections::{RootCatalog, StoredCollection, table_values};
-pub(super) use segments::{FILE_TABLES, Flaw, SegmentPage, files_between, next_segments};
+pub use display::{DecodedKey, decode_key};
+pub use held::HeldCollection;
+pub(super) use row::{Column, Mark, Row, State};
+pub(super) use segments::{
+    FILE_TABLES, Flaw, SegmentPage, StoredSegments, files_between, next_segments,
+};
+pub(super) use values::read_key;
 
 /// Keys read at a time, so that no response is large.
 const PAGE: usize = 2000;
@@ -28,12 +39,23 @@ pub trait KeySource: Send + Sync {
     /// Serves a request with a key range, a limit and a revision. It may return fewer keys than the limit with `more`
     /// set. `count` is not used.
     async fn range(&self, request: RangeRequest) -> EtcdResult<RangeResponse>;
+
+    /// The collections that the store holds as the DataCoord of the Milvus at this root path. None if it is not, or
+    /// if only its keys can be read.
+    fn held_collections(&self, _root_path: &str) -> Option<Vec<HeldCollection>> {
+        None
+    }
 }
 
 #[async_trait]
 impl KeySource for Coordinator {
     async fn range(&self, request: RangeRequest) -> EtcdResult<RangeResponse> {
         self.etcd.range(request).await
+    }
+
+    fn held_collections(&self, root_path: &str) -> Option<Vec<HeldCollection>> {
+        let is_served = self.settings().mode.root_path().trim_end_matches('/') == root_path;
+        is_served.then(|| held::held_collections(self))
     }
 }
 

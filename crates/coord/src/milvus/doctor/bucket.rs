@@ -2,26 +2,28 @@
 //! path; the recheck of a damaged segment finds the path again.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 
 use futures::stream::FuturesUnordered;
 use futures::{StreamExt, TryStreamExt};
-use quorate_meta::text::bytes;
-use quorate_objects::{IndexPath, LogPath};
+use object_store::path::PathPart;
+use quorate_objects::LogPath;
+use quorate_objects::path::is_half_written;
 use quorate_rpc::proto::milvus::common::IndexState;
 use quorate_rpc::proto::milvus::data::FieldBinlog;
 use quorate_rpc::proto::quorate::doctor::CollectionStorage;
 
 use super::catalog::Catalog;
-use super::findings::{Check, Findings, counted};
-use super::segments::{insert_logs, is_live};
-use super::survey::Survey;
-use crate::milvus::stored::{Flaw, SegmentPage};
+use super::checks::Check;
+use super::findings::{Findings, Subject, counted};
+use super::segments::{CheckedPage, SegmentTotals, ids_of, insert_logs, is_live};
+use super::strays::{Strays, owner_of};
+use crate::milvus::stored::{Column, tables};
 use crate::milvus::{SegmentIndex, SegmentKeys};
 use crate::object_check::{ExpectedFile, ExpectedSize, FileState, PARALLEL};
-use crate::outbound::objects::{ListedObject, Objects, ObjectsError};
+use crate::outbound::objects::{Objects, ObjectsError};
 
 /// The directories whose files the known tables reference.
 const DIRECTORIES: [&str; 5] = [
@@ -31,8 +33,6 @@ const DIRECTORIES: [&str; 5] = [
     "bm25_stats",
     "index_files",
 ];
-/// Milvus deletes unreferenced files that are older than a day, in a scan that runs at least weekly.
-const UNKNOWN_AGE_MS_MAX: u64 = 8 * 24 * 3_600_000;
 
 /// The binlogs of a segment.
 pub(super) fn binlog_files(keys: &SegmentKeys) -> Vec<ExpectedFile> {
@@ -87,23 +87,34 @@ pub(super) fn binlog_files(keys: &SegmentKeys) -> Vec<ExpectedFile> {
     files
 }
 
-/// The files of an index build. Only their total size is recorded.
-pub(super) fn index_files(build: &SegmentIndex) -> Vec<ExpectedFile> {
+/// The files of an index build. Only their total size is recorded. None if a name is not one part of a path.
+pub(super) fn index_files(build: &SegmentIndex) -> Option<Vec<ExpectedFile>> {
+    let SegmentIndex {
+        build_id,
+        index_version,
+        partition_id,
+        segment_id,
+        ..
+    } = build;
     let file = |name: &String| {
-        let path = IndexPath::new(
-            build.build_id,
-            build.index_version,
-            build.partition_id,
-            build.segment_id,
-            name,
-        );
-        Some(ExpectedFile {
-            path: path.ok()?.to_string(),
-            size: ExpectedSize::AtLeast(1),
+        let is_usable = !name.is_empty() && PathPart::parse(name).is_ok() && !is_half_written(name);
+        is_usable.then(|| ExpectedFile {
+            path: format!(
+                "index_files/{build_id}/{index_version}/{partition_id}/{segment_id}/{name}"
+            ),
+            // Tantivy's directory has empty files.
+            size: ExpectedSize::AtLeast((build.serialize_size == 0).into()),
             index: None,
         })
     };
-    build.index_file_keys.iter().filter_map(file).collect()
+    build.index_file_keys.iter().map(file).collect()
+}
+
+/// The names of the indexes that are not dropped, by ID.
+pub(super) fn live_indexes(catalog: &Catalog) -> HashMap<i64, &str> {
+    let rows = catalog.live(&tables::INDEX);
+    rows.filter_map(|row| Some((row.number(Column::Index)?, row.text(Column::Name))))
+        .collect()
 }
 
 pub(super) fn is_finished(build: &SegmentIndex) -> bool {
@@ -130,25 +141,27 @@ pub(super) struct Inventory {
     groups: Vec<FileGroup>,
     /// Segments whose files are not all known.
     unchecked: HashSet<i64>,
+    /// The IDs of the indexes that are not dropped.
+    indexes: HashSet<i64>,
 }
 
 /// Bytes by collection.
 #[derive(Default)]
 struct Totals {
     storage: BTreeMap<i64, CollectionStorage>,
-    /// The number and bytes of old unknown files.
-    old: BTreeMap<i64, (u64, u64)>,
     found: u64,
 }
 
 impl Inventory {
-    pub fn add_page(&mut self, page: &SegmentPage, catalog: &Catalog) {
-        let unreadable = page
-            .flaws
-            .iter()
-            .filter(|(.., flaw)| matches!(flaw, Flaw::Unreadable(_)));
-        let ids = unreadable.filter_map(|(_, rest, _)| rest.split('/').nth(2)?.parse::<i64>().ok());
-        self.unchecked.extend(ids);
+    pub fn new(catalog: &Catalog) -> Self {
+        Self {
+            indexes: live_indexes(catalog).into_keys().collect(),
+            ..Self::default()
+        }
+    }
+
+    pub fn add_page(&mut self, CheckedPage { page, corrupt, .. }: &CheckedPage) {
+        self.unchecked.extend(corrupt);
         for keys in page.segments.values() {
             let segment = &keys.segment;
             if keys.has_other_layout {
@@ -156,15 +169,14 @@ impl Inventory {
                 continue;
             }
             let mut add = |files: Vec<ExpectedFile>, build: Option<&SegmentIndex>| {
-                let is_used = |it: &SegmentIndex| {
-                    is_finished(it) && catalog.indexes.contains_key(&it.index_id)
-                };
+                let is_used =
+                    |it: &SegmentIndex| is_finished(it) && self.indexes.contains(&it.index_id);
                 let group = self.groups.len();
                 let entry =
                     |file: &ExpectedFile| (self.hasher.hash_one(&file.path), file.size, group);
                 self.files.extend(files.iter().map(entry));
                 self.groups.push(FileGroup {
-                    ids: [segment.collection_id, segment.partition_id, segment.id],
+                    ids: ids_of(segment),
                     is_index: build.is_some(),
                     is_live: is_live(segment) && build.is_none_or(is_used),
                     files_missing: files.len(),
@@ -174,9 +186,12 @@ impl Inventory {
                 });
             };
             add(binlog_files(keys), None);
-            keys.builds
-                .iter()
-                .for_each(|build| add(index_files(build), Some(build)));
+            for build in &keys.builds {
+                match index_files(build) {
+                    Some(files) => add(files, Some(build)),
+                    None => drop(self.unchecked.insert(segment.id)),
+                }
+            }
         }
     }
 
@@ -185,13 +200,14 @@ impl Inventory {
         mut self,
         objects: &Arc<dyn Objects>,
         catalog: &Catalog,
-        survey: &Survey,
+        segments: &SegmentTotals,
+        mut strays: Strays,
         findings: &mut Findings,
     ) -> Result<(u64, Vec<CollectionStorage>), ObjectsError> {
         self.files.sort_unstable_by_key(|(hash, ..)| *hash);
         let live = self.groups.iter().filter(|group| group.is_live);
         let live_files = live.map(|group| group.files_missing as u64).sum();
-        let totals = self.list(objects, catalog, survey).await?;
+        let totals = self.list(objects, catalog, &mut strays).await?;
         if live_files > 0 && totals.found == 0 {
             findings.add(
                 Check::NoFiles,
@@ -209,30 +225,20 @@ impl Inventory {
             .map(|it| (it.ids, it.is_index))
             .collect();
         damaged.dedup();
-        for ([collection, partition, segment], is_index) in damaged {
+        for (ids, is_index) in damaged {
             let check = if is_index {
                 Check::IndexFiles
             } else {
                 Check::BinlogFiles
             };
-            findings.suspect(
-                check,
-                &format!("{collection}/{partition}/{segment}"),
-                String::new(),
-            );
+            findings.suspect(check, Subject::Segment(ids), String::new());
         }
-        for (collection, (files, size)) in totals.old {
-            let text = format!(
-                "{}: {}, {}",
-                catalog.described(collection),
-                counted(files, "file"),
-                bytes(size)
-            );
-            findings.add(Check::UnknownFiles, &text);
-        }
+        strays.report(catalog, segments, findings);
         if !self.unchecked.is_empty() {
             let segments = counted(self.unchecked.len() as u64, "segment");
-            findings.not_checked(format!("the files of {segments} with a manifest, an unknown index layout or unreadable keys"));
+            findings.not_checked(format!(
+                "some files of {segments} with a manifest, unusable index paths or corrupt keys"
+            ));
         }
         let named = totals
             .storage
@@ -253,13 +259,9 @@ impl Inventory {
         &mut self,
         objects: &Arc<dyn Objects>,
         catalog: &Catalog,
-        survey: &Survey,
+        strays: &mut Strays,
     ) -> Result<Totals, ObjectsError> {
-        let collections = catalog.root.collections.iter();
-        let owners = collections
-            .flat_map(|(id, it)| it.partitions.iter().map(|partition| (partition.partition_id, *id)));
-        let owners: BTreeMap<i64, i64> = owners.collect();
-        let is_understood = survey.is_understood();
+        let is_understood = catalog.survey.is_understood();
         let mut totals = Totals::default();
         let mut judging = FuturesUnordered::new();
         let listings: Vec<_> = DIRECTORIES
@@ -285,10 +287,15 @@ impl Inventory {
             match live.chain(references).next() {
                 Some((.., group)) => totals.add_known(&self.groups[*group], object.bytes),
                 None => {
-                    let (collection, segment) = owner_of(&object.path, &owners);
-                    let is_checked =
-                        is_understood && segment.is_some_and(|id| !self.unchecked.contains(&id));
-                    totals.add_other(collection, &object, is_checked, survey.now_ms);
+                    let owner = owner_of(&object.path, catalog);
+                    let checked =
+                        owner.filter(|ids| is_understood && !self.unchecked.contains(&ids[2]));
+                    checked.inspect(|ids| strays.add(*ids, &object));
+                    totals.add_other(
+                        owner.map_or(0, |ids| ids[0]),
+                        object.bytes,
+                        checked.is_some(),
+                    );
                 }
             }
             while judging.len() >= PARALLEL
@@ -301,18 +308,6 @@ impl Inventory {
             self.groups[group].add(state?);
         }
         Ok(totals)
-    }
-}
-
-/// The collection (0 if unknown) and segment in a path. `owners` has the collection of each partition.
-fn owner_of(path: &str, owners: &BTreeMap<i64, i64>) -> (i64, Option<i64>) {
-    match (LogPath::parse(path), IndexPath::parse(path)) {
-        (Ok(log), _) => (log.collection(), Some(log.segment())),
-        (_, Ok(index)) => (
-            owners.get(&index.partition()).copied().unwrap_or(0),
-            Some(index.segment()),
-        ),
-        _ => (0, None),
     }
 }
 
@@ -335,24 +330,11 @@ impl Totals {
         }
     }
 
-    fn add_other(
-        &mut self,
-        collection: i64,
-        object: &ListedObject,
-        is_checked: bool,
-        now_ms: Option<u64>,
-    ) {
+    fn add_other(&mut self, collection: i64, bytes: u64, is_checked: bool) {
         let sums = self.storage.entry(collection).or_default();
-        if !is_checked {
-            sums.not_checked_bytes += object.bytes;
-            return;
-        }
-        sums.unknown_bytes += object.bytes;
-        if now_ms
-            .is_some_and(|now_ms| now_ms.saturating_sub(object.modified_ms) > UNKNOWN_AGE_MS_MAX)
-        {
-            let (files, bytes) = self.old.entry(collection).or_default();
-            (*files, *bytes) = (*files + 1, *bytes + object.bytes);
+        match is_checked {
+            true => sums.unknown_bytes += bytes,
+            false => sums.not_checked_bytes += bytes,
         }
     }
 }

@@ -1,122 +1,214 @@
-//! Checks collections, indexes, checkpoints and load entries against each other.
+//! All metadata but the segments, at one revision.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
+use std::collections::{BTreeMap, HashMap, HashSet};
 
-use prost::Message;
 use quorate_etcd_server::EtcdResult;
 use quorate_meta::Ts;
-use quorate_meta::model::compaction::MILVUS_IDS;
-use quorate_rpc::proto::milvus::index::IndexInfo;
-use quorate_rpc::proto::milvus::msg::MsgPosition;
 
-use super::findings::{Check, Findings, counted, format_age};
-use super::segments::SegmentTotals;
+use super::findings::Findings;
 use super::survey::Survey;
-use crate::milvus::stored::{KeyReader, RootCatalog, StoredCollection, table_values, told};
-use crate::milvus::{FieldIndex, MilvusKeys, table};
+use crate::milvus::stored::tables::{self, Holder, Table};
+use crate::milvus::stored::{Column, KeyReader, Row, State, read_key};
 
-/// A checkpoint further behind is a finding. Milvus flushes buffered rows after ten minutes by default.
-pub const CHECKPOINT_LAG_MAX: Duration = Duration::from_secs(3600);
-/// A drop marks the segments within this time. It ends when garbage collection has deleted them, after
-/// `dataCoord.gc.dropTolerance`, which is 3 h or a day by default.
-const DROP_SEGMENTS_MS_MAX: u64 = 3_600_000;
-const DROP_MS_MAX: u64 = 48 * 3_600_000;
-/// RootCoord deletes a tombstone after this time.
-const TOMBSTONE_MS: u64 = 24 * 3_600_000;
-/// QueryCoord's loaded collections.
-const LOADS: &str = "querycoord-collection-loadinfo";
+/// Lower IDs are those of Milvus's own fields.
+pub(super) const FIRST_USER_FIELD: i64 = 100;
 
-/// All metadata but the segments.
+/// What the checks look up about a collection.
+pub(super) struct Collection {
+    pub state: State,
+    /// With its database, unless that is the default one.
+    pub name: String,
+    /// When its drop began, by RootCoord's history.
+    pub dropped_at: Option<Ts>,
+    /// Positions in [`Catalog::rows`].
+    fields: Vec<usize>,
+}
+
+#[derive(Default)]
 pub(super) struct Catalog {
-    pub root: RootCatalog,
-    /// Those that are not dropped, by ID.
-    pub indexes: BTreeMap<i64, IndexInfo>,
-    dropped_indexes: u64,
-    /// Timestamps by channel.
-    checkpoints: Vec<(String, u64)>,
-    loaded: Vec<i64>,
-}
-
-/// The messages of a table, with the rest of their keys.
-async fn messages<M: Message + Default>(
-    reader: &KeyReader<'_>,
-    keys: &MilvusKeys,
-    table: &str,
-    findings: &mut Findings,
-) -> EtcdResult<Vec<(String, M)>> {
-    let mut messages = Vec::new();
-    for (rest, value) in table_values(reader, keys, table).await? {
-        match M::decode(value) {
-            Ok(message) => messages.push((rest, message)),
-            Err(error) => findings.add(
-                Check::UnreadableKey,
-                &told(table, &rest, &error.to_string()),
-            ),
-        }
-    }
-    Ok(messages)
-}
-
-/// The indexes that are not dropped, and the number of the others.
-pub(super) async fn read_indexes(
-    reader: &KeyReader<'_>,
-    keys: &MilvusKeys,
-    findings: &mut Findings,
-) -> EtcdResult<(BTreeMap<i64, IndexInfo>, u64)> {
-    let all = messages::<FieldIndex>(reader, keys, table::INDEXES, findings).await?;
-    let dropped = all.iter().filter(|(_, index)| index.deleted).count() as u64;
-    let live = all.into_iter().filter(|(_, index)| !index.deleted);
-    let live = live.filter_map(|(_, index)| index.index_info);
-    Ok((live.map(|index| (index.index_id, index)).collect(), dropped))
-}
-
-/// The collection in the name of a virtual channel, `PHYSICAL_COLLECTIONvSHARD`.
-fn collection_in(channel: &str) -> Option<i64> {
-    channel.rsplit_once('_')?.1.split_once('v')?.0.parse().ok()
+    pub survey: Survey,
+    pub rows: Vec<Row>,
+    pub collections: BTreeMap<i64, Collection>,
+    /// The collection and state of each partition.
+    pub partitions: HashMap<i64, (i64, State)>,
+    /// The time of RootCoord's timestamp bound. It stands still while Milvus is stopped.
+    pub now_ms: Option<u64>,
+    /// Quorate is the DataCoord, and its records are among the rows.
+    pub has_held_rows: bool,
+    /// The timestamp of each key's newest version.
+    last_versions: HashMap<Box<str>, u64>,
+    /// The names of the tables that have rows.
+    tables: HashSet<&'static str>,
 }
 
 impl Catalog {
+    /// Reads the keys, and reports those that are corrupt.
     pub async fn read(
         reader: &KeyReader<'_>,
-        keys: &MilvusKeys,
+        root_path: &str,
         findings: &mut Findings,
     ) -> EtcdResult<Self> {
-        let root = RootCatalog::read(reader, keys).await?;
-        root.damaged
-            .iter()
-            .for_each(|text| findings.add(Check::UnreadableKey, text));
-        let (indexes, dropped_indexes) = read_indexes(reader, keys, findings).await?;
-        let checkpoints =
-            messages::<MsgPosition>(reader, keys, table::CHECKPOINTS, findings).await?;
-        let loaded = table_values(reader, keys, LOADS).await?;
-        Ok(Self {
-            root,
-            indexes,
-            dropped_indexes,
-            checkpoints: checkpoints
-                .into_iter()
-                .map(|(channel, at)| (channel, at.timestamp))
-                .collect(),
-            loaded: loaded
-                .iter()
-                .filter_map(|(id, _)| id.parse().ok())
-                .collect(),
-        })
+        let mut catalog = Self::default();
+        let mut survey = Survey::begin(reader, root_path).await?;
+        let is_quorate = survey.has_quorate_datacoord;
+        let mut corrupt = Vec::new();
+        let visit = |key: &str, value: &[u8], lease| {
+            let reading = read_key(key, value, lease);
+            let is_used = |table: &Table| !is_quorate || table.holder != Holder::DataCoord;
+            if let Some(reading) = reading.filter(|it| is_used(it.row.table)) {
+                corrupt.extend(reading.problem.map(|it| (catalog.rows.len(), it)));
+                catalog.rows.push(reading.row);
+                catalog.rows.extend(reading.parts);
+            }
+        };
+        survey.read_catalog(reader, root_path, visit).await?;
+        catalog.survey = survey;
+        if is_quorate && let Some(held) = reader.source.held_collections(root_path) {
+            catalog.has_held_rows = true;
+            catalog.rows.extend(held.iter().flat_map(|it| it.to_rows()));
+        }
+        catalog.index_collections();
+        catalog.index_others();
+        for (position, problem) in corrupt {
+            let row = &catalog.rows[position];
+            let is_last = || catalog.last_version(row) == Some(row.unsigned(Column::Timestamp));
+            let is_read =
+                *row.table != tables::HISTORY || catalog.starts_from_history() && is_last();
+            findings.add_corrupt(row, &problem, row.table.is_vital && is_read);
+        }
+        Ok(catalog)
     }
 
-    /// Whether a collection has no key, or only a tombstone.
-    pub fn lacks(&self, collection: i64) -> bool {
-        !self.root.collections.contains_key(&collection)
-            && !self.root.unreadable.contains(&collection)
+    fn index_collections(&mut self) {
+        let databases = self
+            .rows
+            .iter()
+            .filter(|row| *row.table == tables::DATABASE && row.state == State::Live);
+        let databases: HashMap<_, _> = databases
+            .map(|row| (row.number(Column::Database), row.text(Column::Name)))
+            .collect();
+        for row in &self.rows {
+            let is_drop = *row.table == tables::DROP;
+            let id = row.number(Column::Collection);
+            let Some(id) = id.filter(|_| is_drop || *row.table == tables::COLLECTION) else {
+                continue;
+            };
+            // The history comes after the keys, so a drop in it decides the state only if the key is missing.
+            let collection = self.collections.entry(id).or_insert(Collection {
+                state: row.state,
+                name: String::new(),
+                dropped_at: None,
+                fields: Vec::new(),
+            });
+            if is_drop {
+                let at = Ts(row.unsigned(Column::Timestamp));
+                collection.dropped_at = Some(collection.dropped_at.unwrap_or(at).min(at));
+            } else if row.state >= collection.state {
+                collection.state = row.state;
+                let name = row.text(Column::Name);
+                collection.name = match databases.get(&row.number(Column::Database)) {
+                    Some(database) if !name.is_empty() => format!("{database}.{name}"),
+                    _ => name.to_owned(),
+                };
+            }
+        }
+    }
+
+    fn index_others(&mut self) {
+        for (position, row) in self.rows.iter().enumerate() {
+            self.tables.insert(row.table.name);
+            let id = row.number(Column::Collection).unwrap_or(0);
+            if *row.table == tables::FIELD && row.state == State::Live {
+                let collection = self.collections.get_mut(&id);
+                collection
+                    .into_iter()
+                    .for_each(|it| it.fields.push(position));
+            } else if *row.table == tables::PARTITION {
+                let partition = row.number(Column::Partition);
+                self.partitions
+                    .extend(partition.map(|it| (it, (id, row.state))));
+            } else if *row.table == tables::HISTORY {
+                let last = self
+                    .last_versions
+                    .entry(row.text(Column::Key).into())
+                    .or_default();
+                *last = row.unsigned(Column::Timestamp).max(*last);
+            } else if *row.table == tables::TIMESTAMP_BOUND && row.state == State::Live {
+                self.now_ms = Some(row.unsigned(Column::Time));
+            }
+        }
+    }
+
+    /// The records of a table, in any state.
+    pub fn all(&self, table: &'static Table) -> impl Iterator<Item = &Row> + Clone {
+        self.rows.iter().filter(move |row| row.table == table)
+    }
+
+    pub fn live(&self, table: &'static Table) -> impl Iterator<Item = &Row> + Clone {
+        self.all(table).filter(|row| row.state == State::Live)
+    }
+
+    /// Whether the records of a table were read, so that a missing one does not exist.
+    pub fn knows(&self, table: &Table) -> bool {
+        match table.holder {
+            Holder::Milvus => true,
+            Holder::DataCoord => !self.survey.has_quorate_datacoord,
+            Holder::Quorate => self.has_held_rows,
+        }
+    }
+
+    pub fn has(&self, table: &Table) -> bool {
+        self.tables.contains(table.name)
+    }
+
+    /// Whether a table is in use. An empty one is only if Milvus 2.3 has run here; else the keys may be an excerpt.
+    pub fn expects(&self, table: &Table) -> bool {
+        self.has(table) || self.has(&tables::SERVER_ID) && self.survey.is_understood()
+    }
+
+    /// Whether RootCoord reads the newest versions in its history at startup. Later releases read the keys themselves,
+    /// and let the history expire.
+    pub fn starts_from_history(&self) -> bool {
+        self.survey.may_be_supported() && (self.survey.is_running || self.has(&tables::HISTORY))
+    }
+
+    /// Whether DataCoord assigns the channels. Otherwise the streaming service does.
+    pub fn has_watches(&self) -> bool {
+        self.expects(&tables::WATCH) && !self.survey.has_table("streaming")
+    }
+
+    /// None if the collection has neither a key nor a tombstone.
+    pub fn state_of(&self, collection: i64) -> Option<State> {
+        self.collections.get(&collection).map(|it| it.state)
+    }
+
+    pub fn is_partition_dropped(&self, partition: i64) -> bool {
+        let found = self.partitions.get(&partition);
+        found.is_some_and(|(_, state)| *state <= State::Dropping)
+    }
+
+    /// The fields of a record's collection.
+    pub fn fields(&self, row: &Row) -> impl Iterator<Item = &Row> {
+        let collection = row
+            .number(Column::Collection)
+            .and_then(|id| self.collections.get(&id));
+        let positions = collection.into_iter().flat_map(|it| &it.fields);
+        positions.map(|position| &self.rows[*position])
+    }
+
+    /// The timestamp of the newest version of the key that a record names.
+    pub fn last_version(&self, row: &Row) -> Option<u64> {
+        self.last_versions.get(row.text(Column::Key)).copied()
+    }
+
+    /// The time since a timestamp; 0 without a clock.
+    pub fn age_ms(&self, at: Ts) -> u64 {
+        self.now_ms.unwrap_or(0).saturating_sub(at.ms())
     }
 
     /// The name of a collection; empty if it has none.
     pub fn name(&self, collection: i64) -> &str {
-        let stored = self.root.collections.get(&collection);
-        stored
-            .and_then(|it| it.info.schema.as_ref())
-            .map_or("", |schema| &schema.name)
+        self.collections.get(&collection).map_or("", |it| &it.name)
     }
 
     /// A collection in a message.
@@ -127,129 +219,8 @@ impl Catalog {
         }
     }
 
-    pub fn check(&self, survey: &Survey, totals: &SegmentTotals, findings: &mut Findings) {
-        findings.leftover_keys += self.dropped_indexes;
-        for index in self
-            .indexes
-            .values()
-            .filter(|it| self.lacks(it.collection_id))
-        {
-            let IndexInfo {
-                index_name,
-                index_id,
-                collection_id,
-                ..
-            } = index;
-            let text = format!("index {index_name} ({index_id}) of collection {collection_id}");
-            findings.add(Check::IndexWithoutCollection, &text);
-        }
-        for id in self.loaded.iter().filter(|id| self.lacks(**id)) {
-            findings.add(Check::LoadWithoutCollection, &format!("{LOADS}/{id}"));
-        }
-        self.check_checkpoints(survey.now_ms, totals, findings);
-        match survey.now_ms {
-            Some(now_ms) => self.check_drops(now_ms, survey, totals, findings),
-            None => findings.not_checked(
-                "the age of checkpoints and drops: Milvus's kv/gid/timestamp key is missing",
-            ),
-        }
-    }
-
-    fn check_checkpoints(
-        &self,
-        now_ms: Option<u64>,
-        totals: &SegmentTotals,
-        findings: &mut Findings,
-    ) {
-        let collections = self.root.collections.values();
-        let owners =
-            collections.flat_map(|it| it.info.virtual_channel_names.iter().map(move |channel| (&**channel, it)));
-        let owners: BTreeMap<&str, &StoredCollection> = owners.collect();
-        let is_among = |ids: &BTreeSet<i64>, channel| {
-            collection_in(channel).is_some_and(|id| ids.contains(&id))
-        };
-        for (channel, ts) in &self.checkpoints {
-            let lag_ms = now_ms.map_or(0, |now_ms| now_ms.saturating_sub(Ts(*ts).ms()));
-            // An ID of Milvus is the timestamp of its allocation.
-            let is_forgotten = |id: i64| {
-                let was_in_use = id >= MILVUS_IDS.begin && id.unsigned_abs() < *ts;
-                was_in_use
-                    && lag_ms > TOMBSTONE_MS
-                    && self.lacks(id)
-                    && !totals.live_with_rows.contains_key(&id)
-            };
-            match owners.get(&**channel) {
-                None if is_among(&self.root.unreadable, channel) => {}
-                // Milvus 2.3 keeps the checkpoint of a dropped collection that had no segments.
-                None if *ts == u64::MAX
-                    || is_among(&self.root.deleted, channel)
-                    || collection_in(channel).is_some_and(is_forgotten) =>
-                {
-                    findings.leftover_keys += 1;
-                }
-                None => findings.add(
-                    Check::CheckpointWithoutCollection,
-                    &format!("{}/{channel}", table::CHECKPOINTS),
-                ),
-                Some(owner)
-                    if owner.info.state == 0
-                        && Duration::from_millis(lag_ms) > CHECKPOINT_LAG_MAX =>
-                {
-                    let (owner, lag) = (self.described(owner.info.id), format_age(lag_ms));
-                    findings.add(
-                        Check::CheckpointBehind,
-                        &format!("{channel} of {owner} is {lag} behind"),
-                    );
-                }
-                Some(_) => {}
-            }
-        }
-    }
-
-    fn check_drops(
-        &self,
-        now_ms: u64,
-        survey: &Survey,
-        totals: &SegmentTotals,
-        findings: &mut Findings,
-    ) {
-        let mut undated = 0;
-        for (id, _) in self
-            .root
-            .collections
-            .iter()
-            .filter(|(_, it)| it.is_dropped())
-        {
-            let live = totals.live_with_rows.get(id).copied().unwrap_or(0);
-            let age_ms = survey
-                .dropped_ms
-                .get(id)
-                .map(|at_ms| now_ms.saturating_sub(*at_ms));
-            let since = match age_ms {
-                Some(age_ms)
-                    if age_ms > DROP_MS_MAX || (age_ms > DROP_SEGMENTS_MS_MAX && live > 0) =>
-                {
-                    format!("for {}", format_age(age_ms))
-                }
-                Some(_) => continue,
-                // RootCoord 2.3 writes the state and its history together.
-                None if survey.is_understood() && live > 0 => "since an unknown time".to_owned(),
-                None => {
-                    undated += 1;
-                    continue;
-                }
-            };
-            let text = format!(
-                "{} has been dropping {since}, and has {}",
-                self.described(*id),
-                counted(live, "live segment")
-            );
-            findings.add(Check::StuckDrop, &text);
-        }
-        if undated > 0 {
-            findings.not_checked(format!(
-                "whether {undated} dropping collections are stuck: the time of the drop is unknown"
-            ));
-        }
+    /// A segment in a message.
+    pub fn described_segment(&self, [collection, _, segment]: [i64; 3]) -> String {
+        format!("segment {segment} of {}", self.described(collection))
     }
 }

@@ -1,17 +1,19 @@
-//! Checks suspect segments again at the latest revision, so that a change in progress is not reported as damage.
+//! Checks suspects again at the latest revision, so that a change in progress is not reported as corruption.
 
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_rpc::proto::milvus::index::IndexInfo;
-
-use super::bucket::{binlog_files, index_files, is_finished};
-use super::catalog::{Catalog, read_indexes};
-use super::findings::{Check, Findings, Suspect};
-use super::segments::{described, is_live, problems};
+use super::bucket::{binlog_files, index_files, is_finished, live_indexes};
+use super::catalog::Catalog;
+use super::checks::Check;
+use super::findings::{Findings, Subject, Suspects};
+use super::join::Targets;
+use super::rules::check_catalog;
+use super::segments::{CheckedPage, SegmentTotals, deltalog_count, is_live, name_of};
 use super::{DoctorError, Patient};
-use crate::milvus::stored::{KeyReader, SegmentPage};
+use crate::milvus::stored::StoredSegments;
 use crate::milvus::{MilvusKeys, SegmentKeys};
 use crate::object_check::{ExpectedFile, examine_files};
 use crate::outbound::objects::{Objects, ObjectsError};
@@ -22,8 +24,7 @@ const SETTLE: Duration = Duration::from_secs(2);
 /// Turns the suspects that still have their problem into findings.
 pub(super) async fn confirm(
     patient: &Patient<'_>,
-    keys: &MilvusKeys,
-    catalog: &Catalog,
+    totals: &SegmentTotals,
     findings: &mut Findings,
 ) -> Result<(), DoctorError> {
     let suspects = findings.take_suspects();
@@ -33,38 +34,57 @@ pub(super) async fn confirm(
     if patient.is_live {
         tokio::time::sleep(SETTLE).await;
     }
-    let reader = &KeyReader::latest(patient.source);
-    let (indexes, _) = read_indexes(reader, keys, &mut Findings::default()).await?;
-    for Suspect {
-        check,
-        segment,
-        text,
-    } in suspects
-    {
-        let page = SegmentPage::read_one(reader, keys, &segment).await?;
-        let Some(now) = page
-            .segments
-            .get(&segment)
-            .filter(|it| is_live(&it.segment))
-        else {
+    let (reader, keys) = (
+        &patient.reader().await?,
+        &MilvusKeys::new(patient.root_path),
+    );
+    // Corrupt keys have been reported.
+    let ignored = &mut Findings::default();
+    let catalog = &Catalog::read(reader, patient.root_path(), ignored).await?;
+    let targets = &Targets::of(&catalog.rows);
+    let Suspects { mut texts, .. } = check_catalog(catalog, targets, totals, patient.is_live);
+    let mut segments = BTreeMap::new();
+    for (check, subject, text) in suspects {
+        let Subject::Segment(ids) = subject else {
+            texts
+                .remove(&(check, subject))
+                .inspect(|text| findings.add(check, text));
             continue;
         };
-        let with_segment = |problem| format!("{}: {problem}", described(&now.segment, catalog));
-        let text = match (check, &patient.objects) {
-            (Check::BinlogFiles, Some(objects)) => first_problem(objects, binlog_files(now), 0)
-                .await?
-                .map(with_segment),
-            (Check::IndexFiles, Some(objects)) => index_problem(objects, now, &indexes)
-                .await?
-                .map(with_segment),
-            (Check::CompactionInputLive, _) => Some(text),
-            _ => problems(now, catalog)
-                .find(|(found, _)| *found == check)
-                .map(|(_, text)| text),
-        };
-        if let Some(text) = text {
-            findings.add(check, &text);
+        if let Entry::Vacant(entry) = segments.entry(ids) {
+            let stored = StoredSegments::read_one(reader, keys, &name_of(ids)).await?;
+            let mut checked = CheckedPage::of(stored, keys, (catalog, targets), ignored);
+            texts.append(&mut checked.suspects.texts);
+            entry.insert(checked.page.segments.remove(&name_of(ids)));
         }
+        let now = segments.get(&ids).and_then(Option::as_ref);
+        let live = now.filter(|it| is_live(&it.segment));
+        let with_segment = |problem| format!("{}: {problem}", catalog.described_segment(ids));
+        let text = match (check, live.zip(patient.objects.as_ref())) {
+            (Check::BinlogFiles, Some((now, objects))) => {
+                first_problem(objects, binlog_files(now), 0)
+                    .await?
+                    .map(with_segment)
+            }
+            (Check::IndexFiles, Some((now, objects))) => index_problem(objects, now, catalog)
+                .await?
+                .map(with_segment),
+            (Check::DeltalogKeyLost | Check::DeltalogUnlisted, Some((now, _))) => {
+                let before = totals.segments.get(&ids[2]).map(|it| it.deltalogs);
+                (before == Some(deltalog_count(now))).then_some(text)
+            }
+            (Check::FilesWithoutSegment, _) => now.is_none().then_some(text),
+            (Check::CompactionInputLive, _) => live.map(|_| text),
+            _ => texts.remove(&(check, subject)),
+        };
+        // The rows of a compaction's input are in its output.
+        let check = match check {
+            Check::BinlogWithoutSegment if totals.outputs.contains_key(&ids[2]) => {
+                Check::LostMinorKey
+            }
+            _ => check,
+        };
+        text.inspect(|text| findings.add(check, text));
     }
     Ok(())
 }
@@ -100,14 +120,15 @@ async fn first_problem(
 async fn index_problem(
     objects: &Arc<dyn Objects>,
     keys: &SegmentKeys,
-    indexes: &BTreeMap<i64, IndexInfo>,
+    catalog: &Catalog,
 ) -> Result<Option<String>, ObjectsError> {
+    let indexes = live_indexes(catalog);
     for build in keys.builds.iter().filter(|build| is_finished(build)) {
-        if let Some(index) = indexes.get(&build.index_id)
-            && let Some(problem) =
-                first_problem(objects, index_files(build), build.serialize_size).await?
+        if let Some(name) = indexes.get(&build.index_id)
+            && let Some(files) = index_files(build)
+            && let Some(problem) = first_problem(objects, files, build.serialize_size).await?
         {
-            return Ok(Some(format!("index {}: {problem}", index.index_name)));
+            return Ok(Some(format!("index {name}: {problem}")));
         }
     }
     Ok(None)

@@ -59,8 +59,9 @@ async fn first_keys(
 }
 
 async fn is_root(source: &dyn KeySource, directory: &str) -> EtcdResult<bool> {
-    for table in ["root-coord", "datacoord-meta"] {
-        let prefix = format!("{directory}meta/{table}/").into_bytes();
+    // Quorate's session is all that is left after Milvus's keys were deleted.
+    for prefix in ["root-coord/", "datacoord-meta/", "session/datacoord"] {
+        let prefix = format!("{directory}meta/{prefix}").into_bytes();
         let first = first_keys(source, &prefix, &prefix_end(&prefix), 1).await?;
         if !first.kvs.is_empty() {
             return Ok(true);

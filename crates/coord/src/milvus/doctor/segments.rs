@@ -1,25 +1,32 @@
-//! Checks the keys of segments.
+//! Checks the keys of segments one page at a time, and keeps a few numbers for each segment.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 
 use quorate_rpc::proto::milvus::common::SegmentState;
 use quorate_rpc::proto::milvus::data::{FieldBinlog, SegmentInfo, SegmentLevel};
 
-use super::catalog::Catalog;
-use super::findings::{Check, Findings};
-use crate::milvus::SegmentKeys;
-use crate::milvus::stored::{Flaw, SegmentPage, StoredCollection, told};
-
-/// The partition of an L0 segment with deletes for all partitions.
-const ALL_PARTITIONS: i64 = -1;
-/// Lower IDs are those of Milvus's own fields.
-const FIRST_USER_FIELD: i64 = 100;
+use super::catalog::{Catalog, FIRST_USER_FIELD};
+use super::checks::Check;
+use super::findings::{Findings, Subject, Suspects};
+use super::join::{Targets, check_references};
+use crate::milvus::stored::tables::SEGMENT;
+use crate::milvus::stored::{Column, Mark, Row, SegmentPage, State, StoredSegments, read_key};
+use crate::milvus::{MilvusKeys, SegmentKeys};
 
 pub(super) fn is_live(segment: &SegmentInfo) -> bool {
     !matches!(
         segment.state(),
         SegmentState::Dropped | SegmentState::NotExist
     )
+}
+
+pub(super) fn ids_of(segment: &SegmentInfo) -> [i64; 3] {
+    [segment.collection_id, segment.partition_id, segment.id]
+}
+
+/// The name of a segment in its keys.
+pub(super) fn name_of([collection, partition, segment]: [i64; 3]) -> String {
+    format!("{collection}/{partition}/{segment}")
 }
 
 /// The insert binlogs of a segment. Milvus 2.1 stored them in the segment's own key.
@@ -30,192 +37,200 @@ pub(super) fn insert_logs(keys: &SegmentKeys) -> &[FieldBinlog] {
     }
 }
 
-/// A segment in a message.
-pub(super) fn described(segment: &SegmentInfo, catalog: &Catalog) -> String {
-    format!(
-        "segment {} of {}",
-        segment.id,
-        catalog.described(segment.collection_id)
-    )
+pub(super) fn deltalog_count(keys: &SegmentKeys) -> u32 {
+    let fields = keys.delete_logs.iter().chain(&keys.segment.deltalogs);
+    fields
+        .map(|it| it.binlogs.len())
+        .sum::<usize>()
+        .try_into()
+        .unwrap_or(u32::MAX)
 }
 
-/// Whether a live segment has lost its collection or partition.
-fn lost_owner(segment: &SegmentInfo, catalog: &Catalog) -> Option<String> {
-    let (id, partition) = (segment.collection_id, segment.partition_id);
-    let rows = segment.num_of_rows;
-    let root = &catalog.root;
-    // Flushed segments may outlive their dropped partition.
-    let has_partition_key = |collection: &StoredCollection| {
-        partition == ALL_PARTITIONS
-            || root.deleted.contains(&partition)
-            || root.unreadable.contains(&partition)
-            || collection.has_partition(partition)
-    };
-    match root.collections.get(&id) {
-        _ if rows == 0 => None,
-        None if catalog.lacks(id) => Some(format!(
-            "it has {rows} rows, and the collection does not exist"
-        )),
-        Some(it) if !it.is_dropped() && !it.partitions.is_empty() && !has_partition_key(it) => {
-            Some(format!(
-                "it has {rows} rows, and partition {partition} does not exist"
-            ))
+/// The keys of some segments, and their problems.
+pub(super) struct CheckedPage {
+    pub page: SegmentPage,
+    pub suspects: Suspects,
+    /// The segments that have a corrupt key.
+    pub corrupt: HashSet<i64>,
+}
+
+impl CheckedPage {
+    /// Checks the keys, and reports those that are corrupt. `targets` are those of the catalog.
+    pub fn of(
+        stored: StoredSegments,
+        keys: &MilvusKeys,
+        (catalog, targets): (&Catalog, &Targets),
+        findings: &mut Findings,
+    ) -> Self {
+        let (mut rows, root_bytes) = (Vec::new(), keys.key("").len());
+        for kv in stored.tables.iter().flat_map(|(_, found)| found) {
+            let key = String::from_utf8_lossy(&kv.key[root_bytes..]);
+            if let Some(reading) = read_key(&key, &kv.value, kv.lease) {
+                if let Some(problem) = &reading.problem {
+                    findings.add_corrupt(&reading.row, problem, reading.row.table.is_vital);
+                }
+                rows.push(reading.row);
+                rows.extend(reading.parts);
+            }
         }
-        _ => None,
+        let corrupt = rows.iter().filter(|row| row.state == State::Corrupt);
+        let mut checked = Self {
+            page: stored.decode(keys),
+            suspects: Suspects::default(),
+            corrupt: corrupt
+                .filter_map(|row| row.number(Column::Segment))
+                .collect(),
+        };
+        check_references(
+            &rows,
+            &[&Targets::of(&rows), targets],
+            catalog,
+            &mut checked.suspects,
+        );
+        let segments = rows
+            .iter()
+            .filter(|row| *row.table == SEGMENT && row.state == State::Live);
+        for (row, ids) in segments.filter_map(|row| Some((row, row.segment()?))) {
+            if !checked.corrupt.contains(&ids[2])
+                && let Some(keys) = checked.page.segments.get(&name_of(ids))
+                && let Some(problem) = wrong_binlogs(row, keys, catalog)
+            {
+                let text = format!("{}: {problem}", catalog.described_segment(ids));
+                checked
+                    .suspects
+                    .add(Check::BinlogRows, Subject::Segment(ids), text);
+            }
+        }
+        checked
     }
 }
 
-/// Whether the binlogs of a flushed segment lack a field or rows.
-fn wrong_rows(keys: &SegmentKeys, catalog: &Catalog) -> Option<String> {
+/// Whether the binlog keys of a segment lack a field or rows.
+fn wrong_binlogs(row: &Row, keys: &SegmentKeys, catalog: &Catalog) -> Option<String> {
     let (segment, logs) = (&keys.segment, insert_logs(keys));
-    let rows = segment.num_of_rows;
-    let is_settled =
-        segment.state() == SegmentState::Flushed && !segment.is_importing && !segment.is_fake;
-    if !is_settled || rows == 0 || segment.level() == SegmentLevel::L0 || keys.has_other_layout {
+    if row.is(Mark::L0) || keys.has_other_layout {
+        return None;
+    }
+    let sum = |field: &FieldBinlog| -> i128 {
+        field
+            .binlogs
+            .iter()
+            .map(|log| i128::from(log.entries_num))
+            .sum()
+    };
+    // The count of an unflushed segment can include rows that are only in memory.
+    let rows = match row.is(Mark::Complete) {
+        true => i128::from(segment.num_of_rows),
+        false => logs.iter().map(sum).max()?,
+    };
+    if rows == 0 {
         return None;
     }
     if logs.is_empty() {
         return Some(format!("it has {rows} rows, but no binlogs"));
     }
-    for field in logs {
-        let entries = field.binlogs.iter().map(|log| i128::from(log.entries_num));
-        let sum: i128 = entries.sum();
-        // Milvus 2.1 recorded no counts.
-        if sum != 0 && sum != i128::from(rows) {
-            return Some(format!(
-                "it has {rows} rows, but the binlogs of field {} have {sum}",
-                field.field_id
-            ));
-        }
-    }
-    // Later storage versions group fields, and fields that were added later are nullable.
-    let collection = catalog.root.collections.get(&segment.collection_id);
-    let fields = &collection.filter(|_| segment.storage_version == 0)?.fields;
-    let mut required = fields
+    // A field that was added later can have fewer rows, and Milvus 2.1 recorded no counts.
+    let is_optional = |id| {
+        catalog
+            .fields(row)
+            .any(|it| it.is(Mark::Optional) && it.number(Column::Field) == Some(id))
+    };
+    if let Some(field) = logs
         .iter()
-        .filter(|it| it.field_id >= FIRST_USER_FIELD && !it.nullable);
-    let missing = required.find(|field| logs.iter().all(|it| it.field_id != field.field_id))?;
-    Some(format!(
-        "it has no binlogs of field {} ({})",
-        missing.name, missing.field_id
-    ))
+        .find(|it| ![0, rows].contains(&sum(it)) && !is_optional(it.field_id))
+    {
+        let (id, sum) = (field.field_id, sum(field));
+        return Some(format!(
+            "it has {rows} rows, but the binlogs of field {id} have {sum}"
+        ));
+    }
+    // A segment has both of Milvus's own fields, or neither. Later storage versions group fields.
+    let has_system_fields = logs.iter().any(|it| it.field_id < FIRST_USER_FIELD);
+    let fields = catalog
+        .fields(row)
+        .filter(|it| !it.is(Mark::Optional) && segment.storage_version == 0);
+    let mut required = fields
+        .filter_map(|it| it.number(Column::Field))
+        .filter(|id| has_system_fields || *id >= FIRST_USER_FIELD);
+    let missing = required.find(|id| logs.iter().all(|it| it.field_id != *id))?;
+    Some(format!("it has no binlogs of field {missing}"))
 }
 
-/// The problems of one segment that its own keys show.
-pub(super) fn problems(
-    keys: &SegmentKeys,
-    catalog: &Catalog,
-) -> impl Iterator<Item = (Check, String)> {
-    let segment = &keys.segment;
-    let found = is_live(segment).then(|| {
-        [
-            (
-                Check::SegmentWithoutCollection,
-                lost_owner(segment, catalog),
-            ),
-            (Check::BinlogRows, wrong_rows(keys, catalog)),
-        ]
-    });
-    let found = found.into_iter().flatten();
-    found.filter_map(move |(check, problem)| {
-        problem.map(|problem| (check, format!("{}: {problem}", described(segment, catalog))))
-    })
+/// What is kept of a segment.
+#[derive(Clone, Copy)]
+pub(super) struct KnownSegment {
+    pub ids: [i64; 3],
+    pub is_live: bool,
+    pub deltalogs: u32,
+    /// When it was dropped as the input of a compaction, in seconds since the Unix epoch; else 0.
+    pub compacted_at: u32,
 }
 
+/// What is kept of all segments.
 #[derive(Default)]
 pub(super) struct SegmentTotals {
     pub live: u64,
     pub dropped: u64,
     /// By collection.
     pub live_with_rows: BTreeMap<i64, u64>,
+    pub highest_id: i64,
+    /// By ID.
+    pub segments: HashMap<i64, KnownSegment>,
+    /// The output of each finished compaction, by input.
+    pub outputs: HashMap<i64, i64>,
 }
 
-/// Checks segments in key order, so it holds IDs of only one collection at a time.
-pub(super) struct SegmentChecks<'a> {
-    catalog: &'a Catalog,
-    totals: SegmentTotals,
-    collection: i64,
-    /// The partition of each live segment.
-    live: HashMap<i64, i64>,
-    /// The input and output of each finished compaction.
-    compactions: Vec<(i64, i64)>,
-}
-
-impl<'a> SegmentChecks<'a> {
-    pub fn new(catalog: &'a Catalog) -> Self {
-        Self {
-            catalog,
-            totals: SegmentTotals::default(),
-            collection: 0,
-            live: HashMap::new(),
-            compactions: Vec::new(),
-        }
-    }
-
-    pub fn add_page(&mut self, page: &SegmentPage, findings: &mut Findings) {
-        for (table, rest, flaw) in &page.flaws {
-            match flaw {
-                Flaw::Unreadable(problem) => {
-                    findings.add(Check::UnreadableKey, &told(table, rest, problem))
-                }
-                Flaw::NoSegment => findings.leftover_keys += 1,
-                Flaw::UnknownFields => {}
-            }
-        }
-        for (name, keys) in &page.segments {
-            if keys.segment.collection_id != self.collection {
-                self.end_collection(findings);
-                self.collection = keys.segment.collection_id;
-            }
-            self.add(&keys.segment);
-            for (check, text) in problems(keys, self.catalog) {
-                findings.suspect(check, name, text);
-            }
-        }
-    }
-
-    fn add(&mut self, segment: &SegmentInfo) {
-        if is_live(segment) {
-            self.totals.live += 1;
-            self.live.insert(segment.id, segment.partition_id);
-            if segment.num_of_rows > 0 {
-                *self
-                    .totals
-                    .live_with_rows
-                    .entry(segment.collection_id)
-                    .or_default() += 1;
-            }
+impl SegmentTotals {
+    pub fn add(&mut self, keys: &SegmentKeys) {
+        let segment = &keys.segment;
+        let is_live = is_live(segment);
+        *(if is_live {
+            &mut self.live
         } else {
-            self.totals.dropped += 1;
+            &mut self.dropped
+        }) += 1;
+        if is_live && segment.num_of_rows > 0 {
+            *self
+                .live_with_rows
+                .entry(segment.collection_id)
+                .or_default() += 1;
         }
+        self.highest_id = self.highest_id.max(segment.id);
+        let compacted_at = if segment.compacted {
+            segment.dropped_at / 1_000_000_000
+        } else {
+            0
+        };
+        let known = KnownSegment {
+            ids: ids_of(segment),
+            is_live,
+            deltalogs: deltalog_count(keys),
+            compacted_at: compacted_at.try_into().unwrap_or(0),
+        };
+        self.segments.insert(segment.id, known);
         // The outputs of a clustering compaction are live beside their inputs until they are indexed.
         let is_pending = segment.is_invisible || segment.level() == SegmentLevel::L2;
-        if !is_pending && (is_live(segment) || segment.compacted) {
+        if !is_pending && (is_live || segment.compacted) {
             let inputs = segment.compaction_from.iter();
-            self.compactions
+            self.outputs
                 .extend(inputs.map(|input| (*input, segment.id)));
         }
     }
 
-    fn end_collection(&mut self, findings: &mut Findings) {
-        let collection = self.collection;
-        for (input, output) in self.compactions.drain(..) {
-            if let Some(partition) = self.live.remove(&input) {
-                let owner = self.catalog.described(collection);
-                let text =
-                    format!("segment {input} of {owner} was compacted into segment {output}");
-                findings.suspect(
+    /// Finds segments that are live beside their compaction output.
+    pub fn check_compactions(&self, catalog: &Catalog) -> Suspects {
+        let mut suspects = Suspects::default();
+        for (input, output) in &self.outputs {
+            if let Some(input) = self.segments.get(input).filter(|it| it.is_live) {
+                let segment = catalog.described_segment(input.ids);
+                let text = format!("{segment} was compacted into segment {output}");
+                suspects.add(
                     Check::CompactionInputLive,
-                    &format!("{collection}/{partition}/{input}"),
+                    Subject::Segment(input.ids),
                     text,
                 );
             }
         }
-        self.live = HashMap::new();
-    }
-
-    pub fn finish(mut self, findings: &mut Findings) -> SegmentTotals {
-        self.end_collection(findings);
-        self.totals
+        suspects
     }
 }

@@ -1,23 +1,19 @@
-//! A pass over all keys of a Milvus deployment: their size by table, its release, and its clock.
+//! A pass over all keys of a Milvus deployment: their size by table, its release, and what is not understood.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use prost::Message;
 use quorate_etcd::KeyValue;
 use quorate_etcd_server::EtcdResult;
-use quorate_meta::Ts;
 use quorate_meta::byte_text::escape;
 use quorate_meta::state::key::prefix_end;
 use quorate_rpc::proto::quorate::doctor::{MilvusReport, TableSize};
 
 use super::findings::{Findings, counted};
-use crate::milvus::messages::CREATING;
-use crate::milvus::release::{
-    LATER_TABLES, OtherRelease, SUPPORTED, release_of_segment, release_of_table,
-};
-use crate::milvus::stored::{FILE_TABLES, Flaw, KeyReader, SegmentPage};
-use crate::milvus::{CollectionInfo, MilvusKeys, is_registered, session_address, table};
+use crate::milvus::release::{OtherRelease, SUPPORTED, minor_release, release_of_segment};
+use crate::milvus::stored::tables::{Format, find_table};
+use crate::milvus::stored::{FILE_TABLES, Flaw, KeyReader, SegmentPage, StoredSegments};
+use crate::milvus::{LEASE, MilvusKeys, is_registered, session_address, table};
 
 /// Most tables that are listed. The keys of others are added up.
 const TABLES_MAX: usize = 200;
@@ -31,10 +27,10 @@ pub(super) struct Survey {
     running: Option<String>,
     /// The first release that can have written the keys, if it is later than the supported one.
     earliest: Option<&'static str>,
-    /// The time of RootCoord's timestamp bound. It stands still while Milvus is stopped.
-    pub now_ms: Option<u64>,
-    /// When the drop of each collection began, by RootCoord's history.
-    pub dropped_ms: BTreeMap<i64, u64>,
+    /// The tables that this release does not decode.
+    unknown: BTreeSet<String>,
+    /// A process of Milvus has a session with a lease.
+    pub is_running: bool,
     pub has_quorate_datacoord: bool,
     with_unknown_fields: u64,
 }
@@ -52,13 +48,31 @@ fn table_of(rest: &[u8]) -> String {
 }
 
 impl Survey {
-    /// Reads all keys but those of segments, which [`add_page`](Self::add_page) gets.
-    pub async fn read(
+    /// Reads the sessions.
+    pub async fn begin(reader: &KeyReader<'_>, root_path: &str) -> EtcdResult<Self> {
+        let keys = MilvusKeys::new(root_path);
+        let sessions = reader.below(&keys.session("")).await?;
+        let mut of_milvus = sessions.iter().filter(|kv| kv.lease != LEASE);
+        let has_address = of_milvus
+            .clone()
+            .any(|kv| session_address(&kv.value).is_some());
+        let other = OtherRelease::among(&keys, &sessions).map(|it| it.version().to_owned());
+        Ok(Self {
+            running: other.or_else(|| has_address.then(|| SUPPORTED.to_owned())),
+            is_running: of_milvus.any(|kv| kv.lease != 0),
+            has_quorate_datacoord: is_registered(&sessions),
+            ..Self::default()
+        })
+    }
+
+    /// Reads all keys but those of segments, and passes each one's name, value and lease to `visit`.
+    pub async fn read_catalog(
+        &mut self,
         reader: &KeyReader<'_>,
-        keys: &MilvusKeys,
         root_path: &str,
-    ) -> EtcdResult<Self> {
-        let mut survey = Self::default();
+        mut visit: impl FnMut(&str, &[u8], i64),
+    ) -> EtcdResult<()> {
+        let keys = MilvusKeys::new(root_path);
         let root = keys.key("");
         let skipped = FILE_TABLES.into_iter().chain([table::SEGMENTS]);
         let skipped: BTreeSet<Vec<u8>> = skipped.map(|it| keys.below(it).into_bytes()).collect();
@@ -72,59 +86,34 @@ impl Survey {
             while let Some(from) = next {
                 let page;
                 (page, next) = reader.page(&from, &to, 0).await?;
-                page.iter()
-                    .for_each(|kv| survey.add_key(&kv.key[root.len()..], kv));
+                for kv in &page {
+                    let name = String::from_utf8_lossy(&kv.key[root.len()..]);
+                    self.add_key(&name, kv);
+                    visit(&name, &kv.value, kv.lease);
+                }
             }
         }
-        let sessions = reader.below(&keys.session("")).await?;
-        survey.has_quorate_datacoord = is_registered(&sessions);
-        let is_running = sessions
-            .iter()
-            .any(|kv| session_address(&kv.value).is_some());
-        let other = OtherRelease::among(keys, &sessions).map(|it| it.version().to_owned());
-        survey.running = other.or_else(|| is_running.then(|| SUPPORTED.to_owned()));
-        let bound = reader
-            .below(&format!("{root_path}/kv/gid/timestamp"))
-            .await?;
-        let nanoseconds = bound.first().and_then(|kv| kv.value[..].try_into().ok());
-        survey.now_ms = nanoseconds.map(|bytes| u64::from_be_bytes(bytes) / 1_000_000);
-        Ok(survey)
+        for kv in reader.below(&format!("{root_path}/kv/")).await? {
+            let name = String::from_utf8_lossy(&kv.key[root_path.len() + 1..]);
+            visit(&name, &kv.value, kv.lease);
+        }
+        Ok(())
     }
 
-    fn add_key(&mut self, rest: &[u8], kv: &KeyValue) {
-        let name = match rest.starts_with(b"snapshots/") {
+    fn add_key(&mut self, key: &str, kv: &KeyValue) {
+        let name = match key.starts_with("snapshots/") {
             true => "snapshots".to_owned(),
-            false => table_of(rest),
+            false => table_of(key.as_bytes()),
         };
-        let mut parts = name.split('/');
-        match (parts.next(), parts.next()) {
-            (Some("snapshots"), _) => self.add_history(rest, &kv.value).unwrap_or_default(),
-            (Some(table::OWN_ROOT), Some(table)) => self.note_release(release_of_table(table)),
-            (top, _) => {
-                let later = LATER_TABLES.iter().find(|(table, _)| Some(*table) == top);
-                self.note_release(later.map(|(_, release)| *release));
-            }
+        let table = find_table(key).map(|(table, ..)| table);
+        self.note_release(table.and_then(|table| table.since));
+        if table.is_none_or(|table| table.format == Format::Unknown)
+            && self.unknown.len() < TABLES_MAX
+        {
+            self.unknown
+                .insert(table.map_or(&*name, |table| table.name).to_owned());
         }
         self.count(&name, 1, (kv.key.len() + kv.value.len()) as u64);
-    }
-
-    /// RootCoord keeps each version of a key as `snapshots/KEY_tsTIMESTAMP`.
-    fn add_history(&mut self, rest: &[u8], value: &[u8]) -> Option<()> {
-        let (key, ts) = str::from_utf8(rest)
-            .ok()?
-            .strip_prefix("snapshots/")?
-            .rsplit_once("_ts")?;
-        let (ts, tables) = (
-            Ts(ts.parse().ok()?),
-            [table::COLLECTIONS, table::EARLY_COLLECTIONS],
-        );
-        tables.iter().find(|table| key.starts_with(*table))?;
-        let info = CollectionInfo::decode(value)
-            .ok()
-            .filter(|it| it.state > CREATING)?;
-        let first = self.dropped_ms.entry(info.id).or_insert(u64::MAX);
-        *first = ts.ms().min(*first);
-        Some(())
     }
 
     fn note_release(&mut self, release: Option<&'static str>) {
@@ -138,10 +127,14 @@ impl Survey {
         *size = (size.0 + keys, size.1 + bytes);
     }
 
-    pub fn add_page(&mut self, page: &SegmentPage) {
-        for (table, keys, bytes) in page.sizes.iter().filter(|(_, keys, _)| *keys > 0) {
-            self.count(table, *keys, *bytes);
+    pub fn add_sizes(&mut self, stored: &StoredSegments) {
+        for (table, found) in stored.tables.iter().filter(|(_, found)| !found.is_empty()) {
+            let bytes: usize = found.iter().map(|kv| kv.key.len() + kv.value.len()).sum();
+            self.count(table, found.len() as u64, bytes as u64);
         }
+    }
+
+    pub fn add_page(&mut self, page: &SegmentPage) {
         for keys in page.segments.values() {
             self.note_release(release_of_segment(keys).map(|(release, _)| release));
         }
@@ -151,31 +144,41 @@ impl Survey {
             .count() as u64;
     }
 
-    pub fn has_metadata(&self) -> bool {
-        let mut names = self.tables.keys();
-        names.any(|name| name.starts_with("root-coord") || name.starts_with(table::OWN_ROOT))
+    /// Whether a table with this prefix has keys.
+    pub fn has_table(&self, prefix: &str) -> bool {
+        self.tables.keys().any(|name| name.starts_with(prefix))
     }
 
-    /// Tables of DataCoord and the streaming service that no check reads.
-    fn unknown_tables(&self) -> Vec<&str> {
-        let is_known = |name: &str| table::OWN.contains(&name) || FILE_TABLES.contains(&name);
-        let is_later = |name: &str| {
-            LATER_TABLES
-                .iter()
-                .any(|(table, _)| name.starts_with(table))
-        };
-        let names = self.tables.keys().map(String::as_str);
-        names
-            .filter(|name| is_later(name) || name.starts_with(table::OWN_ROOT) && !is_known(name))
-            .collect()
+    pub fn has_metadata(&self) -> bool {
+        self.has_quorate_datacoord
+            || self.has_table("root-coord")
+            || self.has_table(table::OWN_ROOT)
+    }
+
+    fn releases(&self) -> impl Iterator<Item = &str> {
+        self.running.as_deref().into_iter().chain(self.earliest)
+    }
+
+    /// Whether the sessions or keys show this minor release or a later one.
+    pub fn is_at_least(&self, release: &str) -> bool {
+        self.releases()
+            .any(|it| minor_release(it) >= minor_release(release))
+    }
+
+    /// Whether nothing shows another release than the supported one.
+    pub fn may_be_supported(&self) -> bool {
+        self.releases().all(|it| it == SUPPORTED) && self.is_understood()
     }
 
     /// Whether the keys are those of Milvus 2.3, so that all references to files and all steps of a drop are known.
     pub fn is_understood(&self) -> bool {
-        let mut releases = self.running.as_deref().into_iter().chain(self.earliest);
-        releases.all(|release| release.trim_start_matches('v').starts_with("2.3."))
+        self.releases()
+            .all(|it| minor_release(it) == minor_release(SUPPORTED))
             && self.with_unknown_fields == 0
-            && self.unknown_tables().is_empty()
+            && !self
+                .unknown
+                .iter()
+                .any(|name| name.starts_with(table::OWN_ROOT))
     }
 
     pub fn finish(self, report: &mut MilvusReport, findings: &mut Findings) {
@@ -185,9 +188,6 @@ impl Survey {
             (None, None) => "unknown, not running".to_owned(),
         };
         report.has_quorate_datacoord = self.has_quorate_datacoord;
-        if self.has_quorate_datacoord {
-            findings.not_checked("segments, indexes and checkpoints in these keys: Quorate is the DataCoord and holds them");
-        }
         if !self.is_understood() {
             findings.not_checked(
                 "whatever releases after 2.3 add, such as text and JSON indexes and the WAL, and whether \
@@ -200,8 +200,9 @@ impl Survey {
                 counted(self.with_unknown_fields, "segment key")
             ));
         }
-        if !self.unknown_tables().is_empty() {
-            findings.not_checked(format!("the tables {}", self.unknown_tables().join(", ")));
+        if !self.unknown.is_empty() {
+            let names: Vec<String> = self.unknown.into_iter().collect();
+            findings.not_checked(format!("the tables {}", names.join(", ")));
         }
         let tables = self.tables.into_iter();
         report.tables = tables

@@ -2,6 +2,9 @@
 
 #![allow(clippy::unwrap_used)]
 
+mod recorded;
+mod releases;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -13,22 +16,36 @@ use quorate_etcd::{EtcdRefusal, KeyRange, KeyValue};
 use quorate_meta::Ts;
 use quorate_objects::ObjectStoreConfig;
 use quorate_rpc::proto::milvus::common::{IndexState, SegmentState};
-use quorate_rpc::proto::milvus::data::{Binlog, FieldBinlog, SegmentInfo, SegmentLevel};
+use quorate_rpc::proto::milvus::data::{
+    Binlog, ChannelWatchInfo, FieldBinlog, SegmentInfo, SegmentLevel, VchannelInfo,
+};
 use quorate_rpc::proto::milvus::index::IndexInfo;
 use quorate_rpc::proto::milvus::msg::MsgPosition;
-use quorate_rpc::proto::milvus::schema::FieldSchema;
+use quorate_rpc::proto::milvus::query::CollectionLoadInfo;
+use quorate_rpc::proto::milvus::schema::{CollectionSchema, FieldSchema};
 
 use super::*;
 use crate::milvus::messages::DELETED;
-use crate::milvus::{CollectionInfo, FieldIndex, PartitionInfo, SegmentIndex};
+use crate::milvus::{CollectionInfo, FieldIndex, LEASE, PartitionInfo, SegmentIndex};
 use crate::outbound::objects::StoredObjects;
 
 const NOW_MS: u64 = 1_700_000_000_000;
+/// When the files were written.
+const WRITTEN_MS: u64 = NOW_MS - 60_000;
 const HOUR_MS: u64 = 3_600_000;
 const COLLECTION: &str = "root-coord/database/collection-info/1/10";
 const CHECKPOINT: &str = "datacoord-meta/channel-cp/dml_0_10v0";
 const BINLOG: &str = "insert_log/10/11/20/100/7";
 const INDEX_FILE: &str = "index_files/20/1/11/20/HNSW";
+const ROLES: [&str; 7] = [
+    "querycoord",
+    "rootcoord",
+    "datacoord",
+    "proxy-1",
+    "querynode-1",
+    "datanode-1",
+    "indexnode-1",
+];
 
 type Keys = BTreeMap<Vec<u8>, Vec<u8>>;
 
@@ -36,6 +53,12 @@ struct Milvus {
     keys: Keys,
     /// The keys at the latest revision, if they have changed since the check began.
     later: Option<Keys>,
+    /// Leases by key.
+    leases: BTreeMap<Vec<u8>, i64>,
+    /// What Quorate holds as the DataCoord.
+    held: Option<Vec<HeldCollection>>,
+    /// How often the current revision was requested.
+    probes: AtomicUsize,
     /// Requests for an earlier revision that fail.
     compactions: AtomicUsize,
     /// Keys in the ranges of all requests, which etcd would count.
@@ -55,11 +78,12 @@ impl KeySource for Milvus {
         {
             return Err(EtcdRefusal::Compacted.into());
         }
-        let keys = self
-            .later
-            .as_ref()
-            .filter(|_| request.revision == 0)
-            .unwrap_or(&self.keys);
+        let revision = match request.revision {
+            0 => self.probes.fetch_add(1, Ordering::Relaxed) as i64 + 1,
+            revision => revision,
+        };
+        let later = self.later.as_ref().filter(|_| revision > 1);
+        let keys = later.unwrap_or(&self.keys);
         let range = KeyRange::new(&request.key, &request.range_end);
         let mut found = keys
             .range(request.key.to_vec()..)
@@ -72,17 +96,22 @@ impl KeySource for Milvus {
             .map(|(key, value)| KeyValue {
                 key: key.clone().into(),
                 value: value.clone().into(),
+                lease: self.leases.get(key).copied().unwrap_or(0),
                 ..Default::default()
             });
         Ok(RangeResponse {
             header: Some(ResponseHeader {
-                revision: 5,
+                revision,
                 ..Default::default()
             }),
             kvs: kvs.collect(),
             more: found.next().is_some(),
             count: 0,
         })
+    }
+
+    fn held_collections(&self, _: &str) -> Option<Vec<HeldCollection>> {
+        self.held.clone()
     }
 }
 
@@ -93,6 +122,10 @@ fn key(name: &str) -> Vec<u8> {
 fn collection(state: i32) -> CollectionInfo {
     CollectionInfo {
         id: 10,
+        schema: Some(CollectionSchema {
+            name: "books".into(),
+            ..Default::default()
+        }),
         virtual_channel_names: vec!["dml_0_10v0".into()],
         state,
         ..Default::default()
@@ -127,6 +160,9 @@ impl Milvus {
         let mut milvus = Self {
             keys: Keys::from([clock]),
             later: None,
+            leases: BTreeMap::new(),
+            held: None,
+            probes: AtomicUsize::new(0),
             compactions: AtomicUsize::new(0),
             counted: AtomicUsize::new(0),
             files: tempfile::tempdir().unwrap(),
@@ -136,6 +172,7 @@ impl Milvus {
             "root-coord/fields/10/100",
             &FieldSchema {
                 field_id: 100,
+                name: "v".into(),
                 ..Default::default()
             },
         );
@@ -143,6 +180,7 @@ impl Milvus {
             "root-coord/partitions/10/11",
             &PartitionInfo {
                 partition_id: 11,
+                collection_id: 10,
                 ..Default::default()
             },
         );
@@ -160,14 +198,82 @@ impl Milvus {
         self.keys.insert(key(name), message.encode_to_vec());
     }
 
+    fn remove(&mut self, name: &str) {
+        self.keys.remove(&key(name)).unwrap();
+    }
+
+    fn remove_segment(&mut self, id: i64) {
+        self.remove(&format!("datacoord-meta/s/10/11/{id}"));
+        self.remove(&format!("datacoord-meta/binlog/10/11/{id}/100"));
+        self.remove(&format!("segment-index/10/11/{id}/{id}"));
+    }
+
+    fn set_id_bound(&mut self, ms: u64) {
+        let bound = (ms * 1_000_000).to_be_bytes().to_vec();
+        self.keys
+            .insert(b"by-dev/kv/gid/idTimestamp".to_vec(), bound);
+    }
+
+    fn use_ids_past_the_bound(&mut self, excess_ms: u64, age_ms: u64) {
+        self.set_id_bound(NOW_MS - age_ms);
+        let id = Ts::from_ms(NOW_MS - age_ms + excess_ms).0.cast_signed();
+        self.put(
+            &format!("datacoord-meta/s/10/11/{id}"),
+            &SegmentInfo {
+                num_of_rows: 0,
+                ..segment(id)
+            },
+        );
+    }
+
+    /// Adds the sessions of these processes, and the other keys of a Milvus that has run.
+    fn start(&mut self, version: &str, sessions: &[&str]) {
+        for name in sessions {
+            let value = serde_json::json!({ "ServerID": 1, "Address": "m:1", "Version": version });
+            let key = key(&format!("session/{name}"));
+            self.keys.insert(key.clone(), value.to_string().into());
+            self.leases.insert(key, 7);
+        }
+        self.set_id_bound(NOW_MS);
+        let vchan = Some(VchannelInfo {
+            channel_name: "dml_0_10v0".into(),
+            ..Default::default()
+        });
+        self.put(
+            "channelwatch/1/dml_0_10v0",
+            &ChannelWatchInfo {
+                vchan,
+                ..Default::default()
+            },
+        );
+        self.keys.insert(
+            key("datacoord-meta/channel-removal/dml_0_10v0"),
+            "non-removed".into(),
+        );
+        self.keys.insert(key("session/id"), "2".into());
+        if version == "2.3.5" {
+            for name in [
+                COLLECTION,
+                "root-coord/fields/10/100",
+                "root-coord/partitions/10/11",
+            ] {
+                self.keys.insert(
+                    key(&format!("snapshots/{name}_ts1")),
+                    self.keys[&key(name)].clone(),
+                );
+            }
+        }
+    }
+
     fn put_index(&mut self, collection_id: i64, deleted: bool) {
         let index_info = Some(IndexInfo {
             collection_id,
             index_id: collection_id + 2,
+            field_id: 100,
             ..Default::default()
         });
         self.put(
-            &format!("field-index/{collection_id}/1"),
+            &format!("field-index/{collection_id}/{}", collection_id + 2),
             &FieldIndex {
                 index_info,
                 deleted,
@@ -195,6 +301,7 @@ impl Milvus {
             },
         );
         let build = SegmentIndex {
+            collection_id: segment.collection_id,
             partition_id,
             segment_id: id,
             index_id: 12,
@@ -220,15 +327,18 @@ impl Milvus {
     }
 
     fn write(&self, path: &str, bytes: &[u8]) {
-        let path = self.files.path().join(path);
-        std::fs::create_dir_all(path.parent().unwrap()).unwrap();
-        std::fs::write(path, bytes).unwrap();
+        self.write_at(path, bytes, WRITTEN_MS);
     }
 
-    fn write_old(&self, path: &str) {
-        self.write(path, b"old");
-        let file = std::fs::File::open(self.files.path().join(path)).unwrap();
-        file.set_modified(std::time::UNIX_EPOCH).unwrap();
+    fn write_at(&self, path: &str, bytes: &[u8], ms: u64) {
+        let path = self.files.path().join(path);
+        std::fs::create_dir_all(path.parent().unwrap()).unwrap();
+        std::fs::write(&path, bytes).unwrap();
+        let time = std::time::UNIX_EPOCH + std::time::Duration::from_millis(ms);
+        std::fs::File::open(path)
+            .unwrap()
+            .set_modified(time)
+            .unwrap();
     }
 
     fn delete(&self, path: &str) {
@@ -236,6 +346,7 @@ impl Milvus {
     }
 
     async fn examine(&self, has_files: bool) -> Result<MilvusReport, DoctorError> {
+        self.probes.store(0, Ordering::Relaxed);
         let config = ObjectStoreConfig::from_url(self.files.path().display().to_string());
         let objects: Arc<dyn Objects> = Arc::new(StoredObjects::open(&config).unwrap());
         let patient = Patient {
@@ -252,7 +363,7 @@ type Change = fn(&mut Milvus);
 
 #[tokio::test]
 async fn each_kind_of_damage_is_found_and_nothing_else() {
-    let cases: [(&str, &str, Change); 17] = [
+    let cases: [(&str, &str, Change); 25] = [
         ("binlog-files", "is missing", |it| it.delete(BINLOG)),
         ("binlog-files", "truncated to 7", |it| {
             it.write(BINLOG, b"rows PA")
@@ -265,7 +376,7 @@ async fn each_kind_of_damage_is_found_and_nothing_else() {
             it.files = tempfile::tempdir().unwrap()
         }),
         ("unknown-files", "1 file,", |it| {
-            it.write_old("insert_log/10/11/99/100/1")
+            it.write_at("insert_log/10/11/99/100/1", b"old", 0)
         }),
         ("binlog-rows", "no binlogs", |it| {
             drop(it.keys.remove(&key("datacoord-meta/binlog/10/11/20/100")))
@@ -302,10 +413,58 @@ async fn each_kind_of_damage_is_found_and_nothing_else() {
             it.put("datacoord-meta/channel-cp/dml_0_9v0", &position(1))
         }),
         ("load-without-collection", "/9", |it| {
-            it.put("querycoord-collection-loadinfo/9", &())
+            it.put(
+                "querycoord-collection-loadinfo/9",
+                &CollectionLoadInfo {
+                    collection_id: 9,
+                    ..Default::default()
+                },
+            )
         }),
         ("checkpoint-behind", "10v0", |it| {
             it.put(CHECKPOINT, &position(NOW_MS - 2 * HOUR_MS))
+        }),
+        (
+            "binlog-without-segment",
+            "datacoord-meta/s/10/11/20 is missing",
+            |it| {
+                it.remove("datacoord-meta/s/10/11/20");
+                it.delete(INDEX_FILE);
+            },
+        ),
+        (
+            "files-without-segment",
+            "segment 20 of collection books",
+            |it| it.remove_segment(20),
+        ),
+        ("files-without-segment", "have no output", |it| {
+            it.remove_segment(20);
+            it.delete(INDEX_FILE);
+            it.add_segment(&SegmentInfo {
+                state: SegmentState::Dropped.into(),
+                compacted: true,
+                dropped_at: WRITTEN_MS * 1_000_000,
+                ..segment(200)
+            });
+        }),
+        ("deltalog-without-key", "segment 20 ", |it| {
+            it.write("delta_log/10/11/20/8", b"rows PAR1")
+        }),
+        ("bound-behind", "kv/gid/idTimestamp", |it| {
+            it.use_ids_past_the_bound(HOUR_MS, HOUR_MS)
+        }),
+        ("role-without-session", "querycoord", |it| {
+            it.start("2.3.5", &ROLES[1..]);
+        }),
+        ("role-without-session", "querycoord", |it| {
+            it.start("2.3.5", &ROLES[1..]);
+            it.start("2.3.5", &["querycoord-1"]);
+        }),
+        ("channel-missing", "channel other_10v1", |it| {
+            it.add_segment(&SegmentInfo {
+                insert_channel: "other_10v1".into(),
+                ..segment(20)
+            });
         }),
         ("stuck-drop", "2 live segments", |it| {
             it.begin_drop(2 * HOUR_MS)
@@ -327,7 +486,7 @@ async fn each_kind_of_damage_is_found_and_nothing_else() {
 
 #[tokio::test]
 async fn ordinary_work_is_no_finding() {
-    let cases: [Change; 9] = [
+    let cases: [Change; 14] = [
         |_| {},
         |it| it.begin_drop(HOUR_MS / 2),
         |it| it.put(COLLECTION, &collection(1)),
@@ -365,6 +524,23 @@ async fn ordinary_work_is_no_finding() {
                 &position(NOW_MS - 49 * HOUR_MS),
             );
         },
+        // The output of a compaction that failed.
+        |it| {
+            it.write("insert_log/10/11/99/100/1", b"rows PAR1");
+            it.write("stats_log/10/11/99/100/2", b"{}");
+        },
+        // Four billion IDs in a month.
+        |it| it.use_ids_past_the_bound(15_000, 720 * HOUR_MS),
+        |it| it.start("2.3.5", &ROLES),
+        // A segment and an index were each saved in two transactions.
+        |it| {
+            it.later = Some(it.keys.clone());
+            it.remove("datacoord-meta/s/10/11/20");
+        },
+        |it| {
+            it.later = Some(it.keys.clone());
+            it.remove("field-index/10/12");
+        },
         // The segment was dropped and its files were deleted during the check.
         |it| {
             let before = it.keys.clone();
@@ -381,55 +557,96 @@ async fn ordinary_work_is_no_finding() {
         change(&mut milvus);
         let report = milvus.examine(true).await.unwrap();
         assert!(
-            report.findings.is_empty() && report.not_checked.is_empty(),
+            report.findings.is_empty() && report.not_checked.len() == 1,
             "{number}: {report:#?}"
         );
     }
 }
 
-#[tokio::test]
-async fn what_a_later_release_wrote_is_neither_damaged_nor_unknown() {
+/// The names and severities of a report's findings.
+fn found(report: &MilvusReport) -> Vec<(&str, &str)> {
+    let findings = report.findings.iter();
+    findings.map(|it| (&*it.check, &*it.severity)).collect()
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stopped_milvus_is_a_finding_unless_the_keys_are_from_a_file() {
     let mut milvus = Milvus::new();
-    let deletes = SegmentInfo {
-        partition_id: -1,
-        level: SegmentLevel::L0.into(),
-        ..segment(30)
+    milvus.start("2.3.5", &[]);
+    assert_eq!(milvus.examine(false).await.unwrap().findings, []);
+    let patient = Patient {
+        source: &milvus,
+        root_path: "by-dev",
+        objects: None,
+        is_live: true,
     };
-    milvus.put("datacoord-meta/s/10/-1/30", &deletes);
-    milvus.add_segment(&SegmentInfo {
-        compaction_from: vec![20],
-        is_invisible: true,
-        ..segment(200)
-    });
-    let mut with_manifest = segment(40).encode_to_vec();
-    prost::encoding::string::encode(32, &"manifest".to_owned(), &mut with_manifest);
-    milvus
-        .keys
-        .insert(key("datacoord-meta/s/10/11/40"), with_manifest);
-    milvus.put("datacoord-meta/snapshot/1", &());
-    milvus.write_old("insert_log/10/11/40/data/1.parquet");
-    milvus.write_old("insert_log/10/11/41/100/1");
-    let report = milvus.examine(true).await.unwrap();
-    assert_eq!(report.findings, []);
-    assert_eq!(report.release, "2.6 or later, not running");
-    let sum = |bytes: fn(&_) -> u64| report.storage.iter().map(bytes).sum::<u64>();
     assert_eq!(
-        [
-            sum(|it| it.live_bytes),
-            sum(|it| it.unknown_bytes),
-            sum(|it| it.not_checked_bytes)
-        ],
-        [28, 0, 6]
+        found(&examine(&patient).await.unwrap()),
+        [("milvus-not-running", "warning")]
     );
-    for text in [
-        "datacoord-meta/snapshot",
-        "files of 1 segment ",
-        "unknown fields in 1",
-    ] {
-        assert!(
-            report.not_checked.iter().any(|it| it.contains(text)),
-            "{text}: {report:#?}"
-        );
+}
+
+#[tokio::test]
+async fn quorates_state_is_compared_with_root_coords_keys_in_both_directions() {
+    type Change = fn(&mut Milvus, &mut Vec<HeldCollection>);
+    let reset: Change = |it, _| {
+        it.keys
+            .retain(|name, _| !name.starts_with(&key("root-coord")))
+    };
+    let cases: [(Change, &[(&str, &str)]); 7] = [
+        (|_, _| {}, &[]),
+        (|it, _| it.begin_drop(0), &[]),
+        (reset, &[("segment-without-collection", "critical")]),
+        (
+            |_, held| held[0].rows.extend([(99, 1)]),
+            &[("segment-without-collection", "critical")],
+        ),
+        (
+            |_, held| held[0].channels.push("dml_1_10v1".into()),
+            &[("channel-missing", "critical")],
+        ),
+        (
+            |_, held| held.clear(),
+            &[("channel-without-datacoord", "critical")],
+        ),
+        (
+            |_, held| {
+                held.push(HeldCollection {
+                    id: 9,
+                    ..Default::default()
+                })
+            },
+            &[("channel-without-collection", "warning")],
+        ),
+    ];
+    for (change, expected) in cases {
+        let mut milvus = Milvus::new();
+        milvus.remove_segment(20);
+        milvus.remove_segment(200);
+        milvus.keys.insert(key("session/datacoord"), "{}".into());
+        milvus.leases.insert(key("session/datacoord"), LEASE);
+        let mut held = vec![HeldCollection {
+            id: 10,
+            name: "books".into(),
+            channels: vec!["dml_0_10v0".into()],
+            rows: BTreeMap::from([(11, 5)]),
+            indexed_fields: vec![100],
+        }];
+        change(&mut milvus, &mut held);
+        assert_eq!(find_roots(&milvus).await.unwrap().paths, ["by-dev"]);
+
+        let keys_only = milvus.examine(false).await.unwrap();
+        assert_eq!(keys_only.findings, []);
+        assert!(keys_only.not_checked[0].contains("Quorate is the DataCoord"));
+
+        milvus.held = Some(held);
+        let report = milvus.examine(false).await.unwrap();
+        assert_eq!(found(&report), expected, "{report:#?}");
+        let mut unknown = report
+            .findings
+            .iter()
+            .filter(|it| it.check.ends_with("without-collection"));
+        assert!(unknown.all(|it| it.advice.contains("--force-unknown")));
     }
 }
 

@@ -13,7 +13,7 @@ use quorate_rpc::proto::milvus::schema::CollectionSchema;
 use crate::coordinator::Coordinator;
 use crate::error::Result;
 use crate::milvus::messages::CREATING;
-use crate::milvus::release::{LATER_TABLES, release_of_table, written_by};
+use crate::milvus::release::{later_tables, release_of_table, written_by};
 use crate::milvus::stored::{KeyReader, RootCatalog, StoredCollection, table_values, told};
 use crate::milvus::{
     FieldIndex, MilvusKeys, PartitionInfo, decode, keys_between, names_below, table, taken_index,
@@ -102,7 +102,7 @@ impl Catalog {
             };
             found.damaged.push(format!("{name}: {problem}"));
         }
-        for (table, release) in LATER_TABLES {
+        for (table, release) in later_tables() {
             if !names_below(coordinator, keys.below(table), (0, 1))
                 .await?
                 .is_empty()
@@ -132,7 +132,8 @@ impl Catalog {
             }
         }
         let channels = self.collections.values();
-        let channels = channels.flat_map(|collection| collection.info.virtual_channel_names.iter().cloned());
+        let channels =
+            channels.flat_map(|collection| collection.info.virtual_channel_names.iter().cloned());
         let channels: BTreeSet<String> = channels.collect();
         for (channel, value) in table_values(reader, keys, table::CHECKPOINTS).await? {
             match decode::<MsgPosition>(&value) {

@@ -5,7 +5,9 @@ use quorate_etcd::KeyValue;
 use super::Mover;
 use crate::error::Result;
 use crate::milvus::from_keys::UNKNOWN_FIELDS;
-use crate::milvus::stored::{Flaw, KeyReader, SegmentPage, files_between, next_segments, told};
+use crate::milvus::stored::{
+    Flaw, KeyReader, SegmentPage, StoredSegments, files_between, next_segments, told,
+};
 use crate::milvus::table;
 
 /// Segments read at a time.
@@ -30,7 +32,8 @@ impl Mover<'_> {
     /// Reads the next segments.
     pub(super) async fn page(&mut self) -> Result<SegmentPage> {
         let reader = KeyReader::latest(self.coordinator);
-        let mut page = SegmentPage::read(&reader, &self.keys, &self.progress.after, PAGE).await?;
+        let stored = StoredSegments::read(&reader, &self.keys, &self.progress.after, PAGE).await?;
+        let mut page = stored.decode(&self.keys);
         for (table, rest, flaw) in std::mem::take(&mut page.flaws) {
             match flaw {
                 Flaw::Unreadable(problem) => self.add_obstacle(told(table, &rest, &problem)),

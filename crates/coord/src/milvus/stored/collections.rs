@@ -1,6 +1,6 @@
 //! Reads collections as RootCoord stores them.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use prost::Message;
@@ -26,11 +26,16 @@ impl StoredCollection {
     }
 
     pub fn has_partition(&self, id: i64) -> bool {
-        self.partitions.iter().any(|partition| partition.partition_id == id)
+        self.partitions
+            .iter()
+            .any(|partition| partition.partition_id == id)
     }
 
     pub fn has_channel(&self, name: &str) -> bool {
-        self.info.virtual_channel_names.iter().any(|channel| channel == name)
+        self.info
+            .virtual_channel_names
+            .iter()
+            .any(|channel| channel == name)
     }
 }
 
@@ -38,10 +43,6 @@ impl StoredCollection {
 #[derive(Debug, Default)]
 pub(crate) struct RootCatalog {
     pub collections: BTreeMap<i64, StoredCollection>,
-    /// Collections and partitions that RootCoord has replaced by a tombstone.
-    pub deleted: BTreeSet<i64>,
-    /// Collections and partitions whose keys cannot be decoded.
-    pub unreadable: BTreeSet<i64>,
     /// Keys that cannot be decoded, and why.
     pub damaged: Vec<String>,
 }
@@ -91,23 +92,11 @@ impl RootCatalog {
         table: &str,
     ) -> EtcdResult<Vec<(i64, M)>> {
         let mut messages = Vec::new();
-        for kv in reader.below(&keys.below(table)).await? {
-            let Some(rest) = keys.rest(table, &kv.key) else {
-                continue;
-            };
-            let mut ids = rest.split('/').map(|id| id.parse().unwrap_or(0));
-            let owner = ids.clone().next().unwrap_or(0);
-            let own = ids.next_back().filter(|_| table != table::FIELDS);
-            if kv.value == DELETED {
-                self.deleted.extend(own);
-                continue;
-            }
-            match M::decode(&kv.value[..]) {
-                Ok(message) => messages.push((owner, message)),
-                Err(error) => {
-                    self.unreadable.extend(own);
-                    self.damaged.push(told(table, rest, &error.to_string()));
-                }
+        for (rest, value) in table_values(reader, keys, table).await? {
+            let owner = rest.split('/').next().and_then(|id| id.parse().ok());
+            match M::decode(value) {
+                Ok(message) => messages.push((owner.unwrap_or(0), message)),
+                Err(error) => self.damaged.push(told(table, &rest, &error.to_string())),
             }
         }
         Ok(messages)

@@ -39,22 +39,33 @@ struct LaterSegment {
     manifest_path: String,
 }
 
-/// The same for SegmentIndex.
+/// Whether a manifest lists the files of this encoded segment, instead of its keys.
+pub(super) fn has_manifest(segment: &[u8]) -> bool {
+    !LaterSegment::decode(segment).is_ok_and(|it| it.manifest_path.is_empty())
+}
+
+/// The field of a later release's SegmentIndex that moves its files.
 #[derive(Message)]
 struct LaterBuild {
     #[prost(int32, tag = "22")]
     path_version: i32,
 }
 
-/// The keys of some segments.
+/// The keys of some segments, as they are stored.
+pub(crate) struct StoredSegments {
+    /// By table, with the segments' own keys first.
+    pub tables: Vec<(&'static str, Vec<KeyValue>)>,
+    /// Where the next page begins.
+    pub next: Option<String>,
+}
+
+/// The same, decoded.
 #[derive(Default)]
 pub(crate) struct SegmentPage {
     /// By name.
     pub segments: BTreeMap<String, SegmentKeys>,
     /// Table, rest of the key, and flaw.
     pub flaws: Vec<(&'static str, String, Flaw)>,
-    /// Table, keys and bytes.
-    pub sizes: Vec<(&'static str, u64, u64)>,
     /// Where the next page begins.
     pub next: Option<String>,
 }
@@ -110,7 +121,7 @@ pub(crate) async fn files_between(
     Ok(files)
 }
 
-impl SegmentPage {
+impl StoredSegments {
     /// Reads about `most` segments from the name `from` on.
     pub async fn read(
         reader: &KeyReader<'_>,
@@ -120,10 +131,11 @@ impl SegmentPage {
     ) -> EtcdResult<Self> {
         let (stored, next) = next_segments(reader, keys, from, most).await?;
         let files = files_between(reader, keys, from, next.as_deref()).await?;
-        Ok(Self {
-            next,
-            ..Self::decode(keys, stored, files)
-        })
+        let tables = [(table::SEGMENTS, stored)]
+            .into_iter()
+            .chain(files)
+            .collect();
+        Ok(Self { tables, next })
     }
 
     /// Reads the segment with this name.
@@ -137,18 +149,19 @@ impl SegmentPage {
             .between((key.clone().into(), format!("{key}\0").into()), 1)
             .await?;
         let files = files_between(reader, keys, name, Some(&format!("{name}0"))).await?;
-        Ok(Self::decode(keys, stored, files))
+        let tables = [(table::SEGMENTS, stored)]
+            .into_iter()
+            .chain(files)
+            .collect();
+        Ok(Self { tables, next: None })
     }
 
-    fn decode(
-        keys: &MilvusKeys,
-        stored: Vec<KeyValue>,
-        files: Vec<(&'static str, Vec<KeyValue>)>,
-    ) -> Self {
-        let mut page = Self::default();
-        for (table, found) in [(table::SEGMENTS, stored)].into_iter().chain(files) {
-            let bytes: usize = found.iter().map(|kv| kv.key.len() + kv.value.len()).sum();
-            page.sizes.push((table, found.len() as u64, bytes as u64));
+    pub fn decode(self, keys: &MilvusKeys) -> SegmentPage {
+        let mut page = SegmentPage {
+            next: self.next,
+            ..SegmentPage::default()
+        };
+        for (table, found) in self.tables {
             let prefix_bytes = keys.below(table).len();
             for kv in found {
                 let rest = String::from_utf8_lossy(&kv.key[prefix_bytes..]);
@@ -163,7 +176,9 @@ impl SegmentPage {
         }
         page
     }
+}
 
+impl SegmentPage {
     fn add_segment(&mut self, name: &str, value: &[u8]) -> Result<(), Flaw> {
         let (segment, is_known) = decode::<SegmentInfo>(value)?;
         let own = format!(
@@ -173,11 +188,9 @@ impl SegmentPage {
         if name != own {
             return Err(Flaw::Unreadable(format!("it contains segment {own}")));
         }
-        let has_manifest =
-            || !LaterSegment::decode(value).is_ok_and(|it| it.manifest_path.is_empty());
         let keys = SegmentKeys {
             segment,
-            has_other_layout: !is_known && has_manifest(),
+            has_other_layout: !is_known && has_manifest(value),
             ..Default::default()
         };
         self.segments.insert(own, keys);

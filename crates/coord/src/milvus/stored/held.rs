@@ -1,0 +1,88 @@
+//! Summarizes the replicated state that takes the place of DataCoord's keys while Quorate is the DataCoord.
+
+use std::collections::BTreeMap;
+
+use quorate_meta::model::index;
+use quorate_meta::{CollectionId, SegmentId};
+
+use super::row::{Column, Row};
+use super::tables::{HELD_CHANNEL, HELD_COLLECTION, HELD_INDEX, HELD_PARTITION};
+use crate::coordinator::Coordinator;
+
+/// Segments that are read under one lock of the state.
+const SLICE: usize = 4096;
+
+/// A live collection of Milvus in Quorate's state.
+#[derive(Clone, Debug, Default)]
+pub struct HeldCollection {
+    /// RootCoord's ID.
+    pub id: i64,
+    /// The name that RootCoord last had for it.
+    pub name: String,
+    /// Its live channels.
+    pub channels: Vec<String>,
+    /// The rows of its live segments, by partition.
+    pub rows: BTreeMap<i64, i64>,
+    /// The fields of its live indexes.
+    pub indexed_fields: Vec<i64>,
+}
+
+impl HeldCollection {
+    pub(crate) fn to_rows(&self) -> Vec<Row> {
+        let row = |table| Row::new(table).with(Column::Collection, self.id);
+        let total = self.rows.values().copied().fold(0, i64::saturating_add);
+        let own = row(&HELD_COLLECTION).with(Column::Name, &*self.name);
+        let mut rows = vec![own.with(Column::Rows, total)];
+        for (partition, count) in &self.rows {
+            let partition = row(&HELD_PARTITION).with(Column::Partition, *partition);
+            rows.push(partition.with(Column::Rows, *count));
+        }
+        let channels = self.channels.iter();
+        rows.extend(channels.map(|name| row(&HELD_CHANNEL).with(Column::Channel, &**name)));
+        let fields = self.indexed_fields.iter();
+        rows.extend(fields.map(|field| row(&HELD_INDEX).with(Column::Field, *field)));
+        rows
+    }
+}
+
+pub(super) fn held_collections(coordinator: &Coordinator) -> Vec<HeldCollection> {
+    let mut collections = without_rows(coordinator);
+    let mut next = Some(SegmentId(0));
+    while let Some(after) = next.take() {
+        let state = coordinator.state();
+        for segment in state.segments_after(after).take(SLICE) {
+            next = Some(segment.id);
+            if let Some(collection) = collections.get_mut(&segment.collection)
+                && state.healthy_segment(segment.id).is_some()
+            {
+                let rows = collection.rows.entry(segment.partition.0).or_default();
+                *rows = rows.saturating_add(segment.rows);
+            }
+        }
+    }
+    collections.into_values().collect()
+}
+
+fn without_rows(coordinator: &Coordinator) -> BTreeMap<CollectionId, HeldCollection> {
+    let settings = coordinator.settings();
+    let state = coordinator.state();
+    let rows = state.collections();
+    let rows = rows.filter(|row| row.dropped_at == 0 && settings.mode.milvus_owns(row));
+    rows.map(|row| {
+        let id = CollectionId(row.id);
+        let channels = state.channels_of(id).into_iter();
+        let channels = channels.filter(|channel| !channel.is_dropped());
+        let indexes = state.indexes_of(id).filter(|row| index::is_live(row));
+        let collection = HeldCollection {
+            id: row.id,
+            name: row.name.clone(),
+            channels: channels.map(|channel| channel.name.to_string()).collect(),
+            rows: BTreeMap::new(),
+            indexed_fields: indexes
+                .filter_map(|row| Some(row.index.as_ref()?.field_id))
+                .collect(),
+        };
+        (id, collection)
+    })
+    .collect()
+}

@@ -36,6 +36,8 @@ def key_browser(page: Page, cluster: Cluster) -> None:
     page.until("the largest prefix is first", f"{first} === 'shop/orders/'")
     page.click("shop/orders/", "[aria-label='Largest prefixes']")
     until_tile(page, "Keys", "30")
+    until_row(page, "Largest prefixes", "keys directly below", "100 %")
+    until_row(page, "Largest keys", "shop/orders/00", "3 %")
     expect("prefix=shop%2Forders%2F" in page.evaluate("location.hash"), "the prefix is not in the URL")
     page.click("Next 25")
     until_row(page, "Keys", "29", "1000 B")
@@ -99,6 +101,24 @@ def value_on_request(page: Page, cluster: Cluster) -> None:
     until_row(page, "Revisions", "deleted")
     expect_absent(page, "-password")
     expect(requests_for(page, VALUE_REQUEST) == 2, "a value was read again without a click")
+
+
+def value_types(page: Page, cluster: Cluster) -> None:
+    """a value of Milvus is shown as fields, and a Kubernetes object is named"""
+    segment = b"typed/meta/datacoord-meta/s/1/2/7"
+    cluster.put(segment, b"\x08\x07\x10\x01\x18\x02\x28\x2a")
+    cluster.put(b"typed/pod", b"k8s\x00\x0a\x09\x0a\x02v1\x12\x03Pod")
+    page.go(f"{cluster.url}#/key?key=typed/pod")
+    page.until_text("Kubernetes v1 Pod")
+    page.go(f"{cluster.url}#/key?key={segment.decode()}")
+    page.until_text("Milvus segment")
+    expect_absent(page, "num_of_rows")
+    page.click("Show value")
+    page.until_text("num_of_rows")
+    check_looks(page, cluster)
+    page.click("Show raw value")
+    page.until_text(r"\x08\x07")
+    cluster.etcd("kv/deleterange", key=encoded(b"typed/"), range_end=encoded(b"typed0"))
 
 
 def key_activity(page: Page, cluster: Cluster) -> None:

@@ -14,6 +14,7 @@ use quorate_rpc::proto::quorate::keys::{GetActivityResponse, Watcher, Writer};
 use quorate_rpc::proto::quorate::peer::{ActivityRequest, ActivityResponse, LeaseClient};
 use quorate_runtime::millis;
 use tokio::time::Instant;
+use tonic::{Code, Status};
 
 use crate::server::EtcdServer;
 use lease_clients::LeaseClients;
@@ -22,7 +23,7 @@ use writers::WriteCounts;
 
 pub use lease_clients::LeaseHolder;
 pub(crate) use watchers::StreamStatus;
-pub use writers::first_written;
+pub use writers::{SampledWrite, first_written};
 
 /// Most rows of each list in a response.
 const ROWS_MAX: usize = 100;
@@ -36,17 +37,25 @@ pub struct Activity {
 }
 
 impl Activity {
-    /// Counts a write request. `describe` returns its client, its first written key and its size; under load, it is
-    /// called only for a sample.
-    pub fn count_write<'a>(&self, describe: impl FnOnce() -> Option<(String, &'a [u8], usize)>) {
-        let now = Instant::now();
-        let weight = self.writes.lock().sample(now);
-        if weight > 0
-            && let Some((client, key, bytes)) = describe()
+    /// Describes a write request before it is executed. `describe` returns its client, its first written key and its
+    /// size; under load, it is called only for a sample.
+    pub fn sample_write<'a>(
+        &self,
+        describe: impl FnOnce() -> Option<(String, &'a [u8], usize)>,
+    ) -> Option<SampledWrite> {
+        let weight = self.writes.lock().sample(Instant::now());
+        let (client, key, bytes) = (weight > 0).then(describe)??;
+        Some(SampledWrite::new(client, key, bytes as u64, weight))
+    }
+
+    /// Counts a write request by its result. One that fails as unavailable is not counted: a replica or the client
+    /// sends it again, possibly many times during an election.
+    pub fn count_write<T>(&self, write: SampledWrite, result: &Result<T, Status>) {
+        if !result
+            .as_ref()
+            .is_err_and(|it| it.code() == Code::Unavailable)
         {
-            self.writes
-                .lock()
-                .add(now, client, key, bytes as u64, weight);
+            self.writes.lock().add(Instant::now(), write);
         }
     }
 

@@ -1,8 +1,13 @@
 //! The keyspace as operators see it (`quorate.keys.v1`). Every response is bounded, and has only keys within the
 //! caller's bounds.
+//!
+//! The functions read a [`Keyspace`], so the command line also runs them on an etcd cluster or a file.
 
 mod browse;
+mod counts;
+mod keyspace;
 mod leases;
+mod prefix_sizes;
 mod usage;
 
 use quorate_etcd::KeyBounds;
@@ -12,9 +17,15 @@ use quorate_meta::text::truncate;
 use quorate_rpc::status::not_applied;
 use tonic::Status;
 
-pub use browse::ENTRIES_MAX;
-pub(crate) use usage::UsageCounts;
+pub use browse::{DescribeValue, ENTRIES_MAX, key_response, key_revisions, list_keys};
+pub(crate) use counts::UsageCounts;
+pub use keyspace::{EachKey, EachLeasedKey, Keyspace, LeaseTime, StoredKeys, revision_of};
+pub use leases::list_leases;
+pub(crate) use prefix_sizes::is_separator;
+pub use usage::{usage, usage_rest};
 
+/// Longest name of a prefix or an entry in a response, after the requested prefix.
+pub(crate) const NAME_BYTES_MAX: usize = 256;
 /// Longest prefix in a request. Responses repeat it.
 const PREFIX_BYTES_MAX: usize = 16 << 10;
 
@@ -68,6 +79,11 @@ impl KeyScope {
         })
     }
 
+    /// The requested key or prefix.
+    pub fn requested(&self) -> &[u8] {
+        &self.requested
+    }
+
     /// Disjoint prefixes that together hold its keys.
     pub fn prefixes(&self) -> &[Vec<u8>] {
         &self.prefixes
@@ -92,7 +108,11 @@ fn denied(bounds: &KeyBounds) -> Status {
     )))
 }
 
-fn parse_key(text: &str) -> Result<Vec<u8>, ApiError> {
+/// Reads a key or prefix that is given as escaped text.
+///
+/// # Errors
+/// It is too long, or has an invalid escape.
+pub fn parse_key(text: &str) -> Result<Vec<u8>, ApiError> {
     let problem = match unescape(text) {
         Some(key) if key.len() <= PREFIX_BYTES_MAX => return Ok(key),
         Some(_) => {

@@ -3,12 +3,11 @@
 use std::io;
 use std::ops::ControlFlow;
 
-use crate::key_range::{KeyRange, behind};
-use crate::log::{Changes, KeyMetadata, Lease};
-use crate::prefix_sizes::{NAME_BYTES_MAX, SizeCounter};
-use crate::row_key;
+use crate::key_range::KeyRange;
+use crate::log::{Changes, KeyMetadata};
 use crate::rows::{Rows, VisibleRows, decode, scan};
 use crate::versions::{self, KeyRow, each_live, odd_key};
+use crate::{KeyValue, row_key};
 
 /// One version of a key.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -17,6 +16,21 @@ pub struct KeyVersion {
     pub metadata: KeyMetadata,
     /// The size of its value.
     pub value_bytes: u64,
+}
+
+impl From<&KeyValue> for KeyVersion {
+    fn from(kv: &KeyValue) -> Self {
+        Self {
+            metadata: KeyMetadata {
+                create_revision: kv.create_revision,
+                mod_revision: kv.mod_revision,
+                version: kv.version,
+                lease: kv.lease,
+                ..KeyMetadata::default()
+            },
+            value_bytes: kv.value.len() as u64,
+        }
+    }
 }
 
 impl KeyVersion {
@@ -30,85 +44,17 @@ impl KeyVersion {
     }
 }
 
-/// An entry of one level of the keyspace.
-#[derive(Clone, Debug, PartialEq)]
-pub struct LevelEntry {
-    /// What follows the level's prefix.
-    pub name: Vec<u8>,
-    /// `None`: the entry is a prefix of other keys.
-    pub key: Option<KeyVersion>,
-}
-
-/// The next entry of the level below `prefix`, at or after the name `from`, and where the one after it begins.
-fn next_entry(
+/// Calls `each` for the present keys with a prefix, from the key `from` on, until it returns `Break`.
+pub fn each_key(
     rows: &dyn Rows,
     prefix: &[u8],
     from: &[u8],
-) -> io::Result<Option<(LevelEntry, Option<Vec<u8>>)>> {
-    let mut found = None;
-    let range = KeyRange::of_prefix(prefix, &[prefix, from].concat());
-    each_live(rows, &range, |row| {
-        let rest = &row.key[prefix.len()..];
-        let shown = &rest[..rest.len().min(NAME_BYTES_MAX)];
-        let slash = shown.iter().position(|byte| *byte == b'/');
-        let name = slash.map_or(shown, |at| &shown[..=at]).to_vec();
-        found = Some(match slash.is_none() && rest.len() < NAME_BYTES_MAX {
-            true => {
-                let next = Some([rest, &[0]].concat());
-                let key = Some(KeyVersion::of(row)?);
-                (LevelEntry { name, key }, next)
-            }
-            false => {
-                let next = behind(&name);
-                (LevelEntry { name, key: None }, next)
-            }
-        });
-        Ok(ControlFlow::Break(()))
-    })?;
-    Ok(found)
-}
-
-/// Up to `most` entries of the level below `prefix`, from the name `from` on, and where the next page begins.
-pub fn level(
-    rows: &dyn Rows,
-    prefix: &[u8],
-    from: &[u8],
-    most: usize,
-) -> io::Result<(Vec<LevelEntry>, Option<Vec<u8>>)> {
+    mut each: impl FnMut(&[u8], KeyVersion) -> ControlFlow<()>,
+) -> io::Result<()> {
     let rows = &VisibleRows::new(rows, &versions::head(rows)?)?;
-    let (mut entries, mut next) = (Vec::new(), Some(from.to_vec()));
-    while let Some(from) = next.take()
-        && let Some((entry, after)) = next_entry(rows, prefix, &from)?
-    {
-        if entries.len() == most {
-            return Ok((entries, Some(from)));
-        }
-        entries.push(entry);
-        next = after;
-    }
-    Ok((entries, None))
-}
-
-/// Counts up to `most` keys with the counter's prefix, from the key `from` on. Returns the next key, if there is one.
-pub fn count_keys(
-    rows: &dyn Rows,
-    counter: &mut SizeCounter,
-    from: &[u8],
-    most: usize,
-) -> io::Result<Option<Vec<u8>>> {
-    let rows = &VisibleRows::new(rows, &versions::head(rows)?)?;
-    let (mut left, mut next) = (most, None);
-    let range = KeyRange::of_prefix(counter.prefix(), from);
-    each_live(rows, &range, |row| {
-        if left == 0 {
-            next = Some(row.key.to_vec());
-            return Ok(ControlFlow::Break(()));
-        }
-        left -= 1;
-        counter.add(row.key, row.size(&row.metadata()?)?);
-        Ok(ControlFlow::Continue(()))
-    })?;
-    Ok(next)
+    each_live(rows, &KeyRange::of_prefix(prefix, from), |row| {
+        Ok(each(row.key, KeyVersion::of(row)?))
+    })
 }
 
 /// Up to `most` versions of a key that are not compacted, newest first.
@@ -151,16 +97,15 @@ pub fn first_change(rows: &dyn Rows, revision: i64) -> io::Result<Option<(i64, u
     Ok(found)
 }
 
-/// The first `most` leases, by ID.
-pub fn first_leases(rows: &dyn Rows, most: usize) -> io::Result<Vec<(i64, Lease)>> {
+/// The IDs of the first `most` leases.
+pub fn first_leases(rows: &dyn Rows, most: usize) -> io::Result<Vec<i64>> {
     let mut leases = Vec::new();
     let (from, to) = row_key::leases();
-    scan(rows, &from, &to, |at, row| {
+    scan(rows, &from, &to, |at, _| {
         if leases.len() == most {
             return Ok(ControlFlow::Break(()));
         }
-        let id = row_key::lease_id(at).ok_or_else(|| odd_key(at))?;
-        leases.push((id, decode(row)?));
+        leases.push(row_key::lease_id(at).ok_or_else(|| odd_key(at))?);
         Ok(ControlFlow::Continue(()))
     })?;
     Ok(leases)

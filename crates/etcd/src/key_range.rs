@@ -52,7 +52,7 @@ impl KeyRange {
     }
 
     /// The keys with a prefix, from the key `from` on.
-    pub(crate) fn of_prefix(prefix: &[u8], from: &[u8]) -> Self {
+    pub fn of_prefix(prefix: &[u8], from: &[u8]) -> Self {
         Self {
             from: from.max(prefix).to_vec(),
             end: behind(prefix).map_or(End::Unbounded, End::Before),
@@ -75,12 +75,12 @@ impl KeyRange {
     }
 
     /// Its smallest possible key.
-    pub(crate) fn first(&self) -> &[u8] {
+    pub fn first(&self) -> &[u8] {
         &self.from
     }
 
     /// Its end, as [`new`](Self::new) takes it.
-    pub(crate) fn range_end(&self) -> &[u8] {
+    pub fn range_end(&self) -> &[u8] {
         match &self.end {
             End::Single => &[],
             End::Before(end) => end,

@@ -10,7 +10,7 @@
 //! * [`auth`] has users, roles and their tokens.
 //! * [`Candidate`] is a contender for a lock or an election.
 //! * [`bucket`] and [`each_present`] support etcd's own file format.
-//! * [`inspect`] and [`prefix_sizes`] describe the keyspace for operators.
+//! * [`inspect`] describes the keyspace for operators.
 
 mod apply;
 pub mod auth;
@@ -34,7 +34,6 @@ mod key_range;
 mod lease;
 mod limited_rows;
 mod observer;
-pub mod prefix_sizes;
 mod present;
 mod put;
 mod quota;

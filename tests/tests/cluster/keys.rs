@@ -24,7 +24,7 @@ async fn json_as(cluster: &Cluster, token: &str, args: &[&str]) -> Value {
 }
 
 /// One field of each item of a list.
-fn column(list: &Value, field: &str) -> Value {
+pub fn column(list: &Value, field: &str) -> Value {
     list.as_array()
         .unwrap()
         .iter()
@@ -32,7 +32,7 @@ fn column(list: &Value, field: &str) -> Value {
         .collect()
 }
 
-async fn put(user: &User, key: &[u8], value: &[u8]) {
+pub async fn put(user: &User, key: &[u8], value: &[u8]) {
     let request = api::PutRequest {
         key: key.to_vec().into(),
         value: value.to_vec().into(),
@@ -253,5 +253,74 @@ async fn clients_of_all_replicas_are_named_and_a_bound_role_learns_only_of_its_p
     assert_eq!(
         json_as(&cluster, &operator, &["locks"]).await["locks_total"],
         2
+    );
+}
+
+#[tokio::test]
+async fn the_rows_of_usage_add_up_and_the_largest_keys_are_listed() {
+    let (cluster, token) = start(Options::new(1, 0), false).await;
+    let user = User::new(&cluster, 0, &token);
+    let usage = async |prefix: &str| json_as(&cluster, &token, &[prefix]).await;
+    let keys = (0..60).map(|n| (format!("service:{n}:user:1"), 1000));
+    let others = [("app/large", 20_000), ("app/a/b", 1), ("flat", 5000)];
+    for (key, bytes) in keys.chain(others.map(|(key, bytes)| (key.to_owned(), bytes))) {
+        put(&user, key.as_bytes(), &vec![b'v'; bytes]).await;
+    }
+    for prefix in ["", "app/", "service:", "se"] {
+        let usage = usage(prefix).await;
+        let [prefixes, direct] = ["prefixes", "direct"].map(|it| usage[it].as_array().unwrap());
+        for field in ["keys", "bytes"] {
+            let rows = prefixes.iter().chain(direct).chain([&usage["rest"]]);
+            let sum: u64 = rows.filter_map(|row| row[field].as_u64()).sum();
+            assert_eq!(usage["total"][field], sum, "{prefix}: {usage}");
+        }
+    }
+    let all = usage("").await;
+    assert_eq!(
+        column(&all["prefixes"], "prefix"),
+        json!(["service:", "app/"])
+    );
+    assert_eq!(column(&all["direct"], "bytes"), json!([5004]));
+    assert_eq!(
+        (&all["largest_keys"][0], &all["largest_keys"][1]["key"]),
+        (
+            &json!({"key": "app/large", "is_key_cut": false, "bytes": 20_009}),
+            &json!("flat")
+        )
+    );
+    assert_eq!(usage("service:").await["rest"]["keys"], 10);
+    let text = keys_as(&cluster, &token, &["app/"]).await.unwrap();
+    let first = text.lines().find(|line| line.contains('%')).unwrap();
+    assert!(
+        first.contains("(keys directly below app/)") && first.contains("100.0 %"),
+        "{text}"
+    );
+}
+
+#[tokio::test]
+async fn a_write_that_finds_no_leader_is_not_counted() {
+    let (mut cluster, token) = start(Options::new(3, 0), false).await;
+    let leader = cluster.leader().await;
+    let user = User::new(&cluster, leader, &token);
+    user.put_bytes("done/a", 1).await.unwrap();
+    for follower in [1, 2] {
+        cluster.kill_replica((leader + follower) % 3).await;
+    }
+    // The second is too large for the fast path.
+    let attempts = [1, 100_000].map(async |bytes| {
+        let mut request = user.by(api::PutRequest {
+            key: "retried/a".into(),
+            value: vec![0; bytes].into(),
+            ..Default::default()
+        });
+        request.set_timeout(std::time::Duration::from_secs(2));
+        user.kv().put(request).await.unwrap_err();
+    });
+    futures::future::join_all(attempts).await;
+    let activity = json_as(&cluster, &token, &["writers"]).await;
+    let prefixes = column(&activity["writers"], "prefix").to_string();
+    assert!(
+        prefixes.contains("done/") && !prefixes.contains("retried/"),
+        "{activity}"
     );
 }

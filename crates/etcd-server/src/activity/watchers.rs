@@ -6,11 +6,12 @@ use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use quorate_etcd::prefix_sizes::NAME_BYTES_MAX;
 use quorate_meta::byte_text::escape;
 use quorate_meta::state::key::prefix_end;
 use quorate_replica::machine::events::{Edge, WatchKeys};
 use quorate_rpc::proto::quorate::keys::Watcher;
+
+use crate::inspect::NAME_BYTES_MAX;
 
 /// Most watches of a stream whose keys are listed. Others are only counted.
 const LISTED_MAX: usize = 256;

@@ -8,6 +8,8 @@ use quorate_etcd::api::TxnRequest;
 use quorate_etcd::api::request_op::Request;
 use tokio::time::Instant;
 
+use crate::inspect::is_separator;
+
 /// Counts cover the current period and the previous one.
 const PERIOD: Duration = Duration::from_secs(300);
 /// Requests of each second that are all counted. Of later ones, one in [`SAMPLED`] is.
@@ -15,7 +17,7 @@ const EXACT: u64 = 500;
 const SAMPLED: u64 = 32;
 /// Most rows of a period.
 const ROWS_MAX: usize = 2048;
-/// A key is counted under a prefix with at most this many slashes after its first byte, and this many bytes.
+/// A key is counted under a prefix with at most this many separators after its first byte, and this many bytes.
 const DEPTH_MAX: usize = 4;
 const PREFIX_BYTES_MAX: usize = 128;
 
@@ -23,6 +25,26 @@ const PREFIX_BYTES_MAX: usize = 128;
 pub(super) struct Count {
     pub writes: u64,
     pub bytes: u64,
+}
+
+/// A write request, and the others that it stands for in a sample.
+pub struct SampledWrite {
+    client: String,
+    prefix: Vec<u8>,
+    count: Count,
+}
+
+impl SampledWrite {
+    pub(super) fn new(client: String, key: &[u8], bytes: u64, weight: u64) -> Self {
+        Self {
+            client,
+            prefix: prefix_of(key).to_vec(),
+            count: Count {
+                writes: weight,
+                bytes: bytes * weight,
+            },
+        }
+    }
 }
 
 /// By client and prefix.
@@ -68,20 +90,9 @@ impl WriteCounts {
         }
     }
 
-    pub(super) fn add(
-        &mut self,
-        now: Instant,
-        client: String,
-        key: &[u8],
-        bytes: u64,
-        weight: u64,
-    ) {
+    pub(super) fn add(&mut self, now: Instant, write: SampledWrite) {
         self.rotate(now);
-        let count = Count {
-            writes: weight,
-            bytes: bytes * weight,
-        };
-        add(&mut self.current, (client, prefix_of(key).to_vec()), count);
+        add(&mut self.current, (write.client, write.prefix), write.count);
         if self.current.len() > ROWS_MAX {
             fold_small(&mut self.current, |(client, _)| (client, Vec::new()));
         }
@@ -129,9 +140,9 @@ fn fold_small(rows: &mut Rows, general: impl Fn((String, Vec<u8>)) -> (String, V
 
 fn prefix_of(key: &[u8]) -> &[u8] {
     let bytes = key.iter().enumerate().take(PREFIX_BYTES_MAX);
-    let slashes = bytes.filter(|(_, byte)| **byte == b'/');
+    let separators = bytes.filter(|(_, byte)| is_separator(**byte));
     let depth = DEPTH_MAX + usize::from(key.starts_with(b"/"));
-    slashes
+    separators
         .take(depth)
         .last()
         .map_or(&[], |(at, _)| &key[..=at])
@@ -164,7 +175,10 @@ mod tests {
         for request in 0..128_000 {
             match counts.sample(now) {
                 0 => {}
-                weight => counts.add(now, format!("c{}", request % 4), b"a/b", 10, weight),
+                weight => counts.add(
+                    now,
+                    SampledWrite::new(format!("c{}", request % 4), b"a/b", 10, weight),
+                ),
             }
         }
         for client in ["c0", "c1", "c2", "c3"] {
@@ -177,9 +191,15 @@ mod tests {
         let mut counts = WriteCounts::default();
         let now = Instant::now();
         for number in 0..20_000 {
-            counts.add(now, "busy".into(), b"hot/key", 1, 1);
-            counts.add(now, "wide".into(), format!("{number}/key").as_bytes(), 1, 1);
-            counts.add(now, format!("rare{number}"), b"key", 1, 1);
+            counts.add(now, SampledWrite::new("busy".into(), b"hot/key", 1, 1));
+            counts.add(
+                now,
+                SampledWrite::new("wide".into(), format!("{number}/key").as_bytes(), 1, 1),
+            );
+            counts.add(
+                now,
+                SampledWrite::new(format!("rare{number}"), b"key", 1, 1),
+            );
             assert!(counts.current.len() <= ROWS_MAX);
         }
         assert_eq!(
@@ -194,7 +214,7 @@ mod tests {
     fn writes_are_forgotten_after_two_periods() {
         let mut counts = WriteCounts::default();
         let start = counts.current_from;
-        counts.add(start, "c".into(), b"a", 1, 1);
+        counts.add(start, SampledWrite::new("c".into(), b"a", 1, 1));
         assert_eq!(counts.window(start + PERIOD), PERIOD);
         assert_eq!(writes(&counts, "c"), 1);
         assert_eq!(counts.window(start + PERIOD * 2), PERIOD);

@@ -1,17 +1,18 @@
 //! Lists keys level by level, and shows the revisions of one key.
 
 use std::io;
+use std::ops::ControlFlow;
 
-use quorate_etcd::inspect::{KeyVersion, first_change, key_versions, lease_text, level};
-use quorate_etcd::{Rows, api};
-use quorate_leadership::ApiError;
-use quorate_leadership::Consistency;
+use quorate_etcd::api;
+use quorate_leadership::{ApiError, Consistency};
 use quorate_meta::byte_text::{escape, escape_lines};
+use quorate_meta::state::key::prefix_end;
 use quorate_rpc::proto::quorate::keys::{
     Entry, GetKeyRequest, GetKeyResponse, KeyRevision, ListKeysRequest, ListKeysResponse,
+    ValueContent,
 };
 
-use super::{KeyScope, parse_key};
+use super::{KeyScope, Keyspace, NAME_BYTES_MAX, StoredKeys, parse_key, revision_of};
 use crate::error::EtcdResult;
 use crate::server::EtcdServer;
 
@@ -24,44 +25,96 @@ const VERSIONS_MAX: usize = 100;
 /// A longer value is cut.
 const VALUE_SHOWN_BYTES_MAX: usize = 64 << 10;
 
-fn revision_of(version: &KeyVersion) -> KeyRevision {
-    let metadata = &version.metadata;
-    KeyRevision {
-        mod_revision: metadata.mod_revision,
-        create_revision: metadata.create_revision,
-        version: metadata.version,
-        value_bytes: version.value_bytes,
-        lease: match metadata.lease {
-            0 => String::new(),
-            lease => lease_text(lease),
-        },
-        ..KeyRevision::default()
-    }
+/// Recognizes the format of a key's value. With the last argument, it also decodes the value's fields.
+pub type DescribeValue = fn(&[u8], &[u8], bool) -> Option<ValueContent>;
+
+/// The next entry of the level below `prefix`, at or after the name `from`, and where the one after it begins.
+fn next_entry(
+    keys: &dyn Keyspace,
+    prefix: &[u8],
+    from: &[u8],
+) -> io::Result<Option<(Entry, Option<Vec<u8>>)>> {
+    let mut found = None;
+    keys.each_key(prefix, &[prefix, from].concat(), &mut |key, version| {
+        let rest = key.strip_prefix(prefix).unwrap_or(key);
+        let shown = &rest[..rest.len().min(NAME_BYTES_MAX)];
+        let slash = shown.iter().position(|byte| *byte == b'/');
+        let name = slash.map_or(shown, |at| &shown[..=at]);
+        let (key, next) = match slash.is_none() && rest.len() < NAME_BYTES_MAX {
+            true => (Some(revision_of(&version)), [rest, &[0]].concat()),
+            false => (None, prefix_end(name)),
+        };
+        let name = escape(name);
+        found = Some((Entry { name, key }, Some(next).filter(|it| !it.is_empty())));
+        ControlFlow::Break(())
+    })?;
+    Ok(found)
 }
 
-/// The puts and deletions of a key, newest first, and whether there are more.
-fn revisions(rows: &dyn Rows, key: &[u8]) -> io::Result<(Vec<KeyRevision>, bool)> {
-    let versions = key_versions(rows, key, VERSIONS_MAX + 1)?;
-    let mut revisions: Vec<KeyRevision> = Vec::new();
-    for version in &versions {
-        let until = version.metadata.until;
-        if until != revisions.last().map_or(0, |newer| newer.mod_revision) {
-            revisions.push(KeyRevision {
-                mod_revision: until,
-                is_deletion: true,
-                ..KeyRevision::default()
-            });
-        }
-        revisions.push(revision_of(version));
+/// A page of the level below the scope's prefix, from the name `from` on. A `limit` of 0 means the default.
+///
+/// # Errors
+/// The keys cannot be read.
+pub fn list_keys(
+    keys: &dyn Keyspace,
+    scope: &KeyScope,
+    from: &[u8],
+    limit: u32,
+) -> io::Result<ListKeysResponse> {
+    let mut page = ListKeysResponse::default();
+    if !scope.is_whole() {
+        let entry = |prefix: &Vec<u8>| Entry {
+            name: escape(&prefix[scope.requested.len()..]),
+            key: None,
+        };
+        page.entries = scope.prefixes.iter().map(entry).collect();
+        return Ok(page);
     }
+    let most = match limit {
+        0 => ENTRIES,
+        limit => ENTRIES_MAX.min(limit as usize),
+    };
+    let mut next = Some(from.to_vec());
+    while let Some(from) = next
+        && let Some((entry, after)) = next_entry(keys, &scope.requested, &from)?
+    {
+        if page.entries.len() == most {
+            page.next = escape(&from);
+            break;
+        }
+        page.entries.push(entry);
+        next = after;
+    }
+    Ok(page)
+}
+
+/// The revisions for [`key_response`].
+///
+/// # Errors
+/// The keys cannot be read.
+pub fn key_revisions(keys: &dyn Keyspace, key: &[u8]) -> io::Result<Vec<KeyRevision>> {
+    keys.revisions(key, VERSIONS_MAX + 1)
+}
+
+/// Describes a key by its revisions, and by the response to a Range of it. The value and its fields are included only
+/// with `wants_value`.
+pub fn key_response(
+    mut revisions: Vec<KeyRevision>,
+    read: &api::RangeResponse,
+    wants_value: bool,
+    describe: DescribeValue,
+) -> GetKeyResponse {
     let more = revisions.len() > VERSIONS_MAX;
     revisions.truncate(VERSIONS_MAX);
-    for revision in &mut revisions {
-        let change = first_change(rows, revision.mod_revision)?;
-        let own = change.filter(|(found, _)| *found == revision.mod_revision);
-        revision.at_ms = own.map_or(0, |(_, at_ms)| at_ms);
+    let found = read.kvs.first();
+    let value = found.filter(|_| wants_value).map(|kv| &kv.value);
+    GetKeyResponse {
+        revisions,
+        more,
+        value: value.map(|it| escape_lines(&it[..it.len().min(VALUE_SHOWN_BYTES_MAX)])),
+        is_value_cut: value.is_some_and(|it| it.len() > VALUE_SHOWN_BYTES_MAX),
+        content: found.and_then(|kv| describe(&kv.key, &kv.value, wants_value)),
     }
-    Ok((revisions, more))
 }
 
 impl EtcdServer {
@@ -77,33 +130,11 @@ impl EtcdServer {
     ) -> EtcdResult<ListKeysResponse> {
         let from = parse_key(&request.from)?;
         self.node.barrier(consistency).await?;
-        if !scope.is_whole() {
-            let entry = |prefix: &Vec<u8>| Entry {
-                name: escape(&prefix[scope.requested.len()..]),
-                key: None,
-            };
-            return Ok(ListKeysResponse {
-                entries: scope.prefixes.iter().map(entry).collect(),
-                next: String::new(),
-            });
-        }
-        let most = match request.limit {
-            0 => ENTRIES,
-            limit => ENTRIES_MAX.min(limit as usize),
-        };
-        let page = self.search(|rows| level(rows, &scope.requested, &from, most));
-        let (entries, next) = page.await?;
-        let entries = entries.into_iter().map(|entry| Entry {
-            name: escape(&entry.name),
-            key: entry.key.as_ref().map(revision_of),
-        });
-        Ok(ListKeysResponse {
-            entries: entries.collect(),
-            next: next.as_deref().map(escape).unwrap_or_default(),
-        })
+        self.search(|rows| list_keys(&StoredKeys::new(rows), scope, &from, request.limit))
+            .await
     }
 
-    /// The revisions of the scope's key, and a value if one is requested.
+    /// The revisions of the scope's key, the format of its value, and the value if it is requested.
     ///
     /// # Errors
     /// The revision is compacted or in the future, this replica cannot serve reads, or the disk failed.
@@ -112,6 +143,7 @@ impl EtcdServer {
         scope: &KeyScope,
         request: &GetKeyRequest,
         consistency: Consistency,
+        describe: DescribeValue,
     ) -> EtcdResult<GetKeyResponse> {
         let key = &scope.requested;
         if key.is_empty() || request.revision < 0 {
@@ -119,24 +151,14 @@ impl EtcdServer {
             return Err(ApiError::Invalid(problem.into()).into());
         }
         self.node.barrier(consistency).await?;
-        let (revisions, more) = self.search(|rows| revisions(rows, key)).await?;
-        let mut response = GetKeyResponse {
-            revisions,
-            more,
-            ..GetKeyResponse::default()
-        };
-        if request.value {
-            let read = self.range(api::RangeRequest {
-                key: key.clone().into(),
-                revision: request.revision,
-                ..api::RangeRequest::default()
-            });
-            if let Some(found) = read.await?.kvs.first() {
-                let shown = found.value.len().min(VALUE_SHOWN_BYTES_MAX);
-                response.value = Some(escape_lines(&found.value[..shown]));
-                response.is_value_cut = shown < found.value.len();
-            }
-        }
-        Ok(response)
+        let revisions = self.search(|rows| key_revisions(&StoredKeys::new(rows), key));
+        let revisions = revisions.await?;
+        let read = self.range(api::RangeRequest {
+            key: key.clone().into(),
+            revision: if request.value { request.revision } else { 0 },
+            ..api::RangeRequest::default()
+        });
+        let read = read.await?;
+        Ok(key_response(revisions, &read, request.value, describe))
     }
 }

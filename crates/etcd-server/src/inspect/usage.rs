@@ -1,94 +1,105 @@
-//! Sizes and growth of prefixes. They are counted by reading the keys, so writes pay nothing for them.
-//!
-//! Every replica counts the whole keyspace every few minutes, and keeps an hour of these samples. Growth is the
-//! difference from the oldest.
+//! Explains the size of a prefix in rows that add up to it.
 
 use std::cmp::Reverse;
-use std::collections::VecDeque;
-use std::convert::Infallible;
-use std::sync::Arc;
-use std::time::Duration;
+use std::io;
+use std::ops::ControlFlow;
 
-use parking_lot::Mutex;
-use quorate_etcd::inspect::{count_keys, first_change};
-use quorate_etcd::prefix_sizes::{PrefixSizes, Size, SizeCounter};
-use quorate_leadership::Consistency;
 use quorate_meta::byte_text::escape;
-use quorate_rpc::proto::quorate::keys::{GetUsageResponse, PrefixUsage, QuotaUsage, Store};
-use tokio::time::{Instant, sleep};
+use quorate_rpc::proto::quorate::keys::{GetUsageResponse, KeySize, PrefixUsage};
 
-use super::KeyScope;
-use crate::error::EtcdResult;
-use crate::quotas::is_nearly_full;
-use crate::server::EtcdServer;
+use super::prefix_sizes::{LARGEST_KEYS, PARTS_LISTED, PrefixSizes, Size, SizeCounter};
+use super::{KeyScope, Keyspace};
 
-/// Keys that are read at a time. A pause as long as the read follows.
-const SLICE_KEYS: usize = 5000;
-/// How long a request may count.
-const REQUEST_TIME_MAX: Duration = Duration::from_secs(15);
-/// A count is used again for this many times the time that it took.
-const REUSE_FACTOR: u32 = 10;
-const CACHED_MAX: usize = 8;
-const FIRST_SAMPLE_AFTER: Duration = Duration::from_secs(60);
-/// Samples are at least this far apart, and take at most one part in [`SAMPLE_SHARE`] of the time.
-const SAMPLE_INTERVAL: Duration = Duration::from_secs(300);
-const SAMPLE_SHARE: u32 = 100;
-const GROWTH_PERIOD: Duration = Duration::from_secs(3600);
 /// Prefixes in a response for their bytes; then for their keys, and for their growth.
-const LISTED: [usize; 3] = [30, 10, 10];
+const LISTED: [usize; 3] = [PARTS_LISTED, 10, 10];
 
-struct Counted {
-    prefix: Vec<u8>,
-    sizes: PrefixSizes,
-    /// The store's revision, and the time, when counting began.
-    revision: i64,
-    began: Instant,
-    took: Duration,
-    is_partial: bool,
+/// Counts up to `most` keys with the counter's prefix, from the key `from` on. Returns the next key, if there is one.
+pub(super) fn count_keys(
+    keys: &dyn Keyspace,
+    counter: &mut SizeCounter,
+    from: &[u8],
+    most: usize,
+) -> io::Result<Option<Vec<u8>>> {
+    let (mut left, mut next) = (most, None);
+    let prefix = counter.prefix().to_vec();
+    keys.each_key(&prefix, from, &mut |key, version| {
+        if left == 0 {
+            next = Some(key.to_vec());
+            return ControlFlow::Break(());
+        }
+        left -= 1;
+        counter.add(key, key.len() as u64 + version.value_bytes);
+        ControlFlow::Continue(())
+    })?;
+    Ok(next)
 }
 
-/// Recent counts of this replica.
-#[derive(Default)]
-pub(crate) struct UsageCounts {
-    cached: Mutex<VecDeque<Arc<Counted>>>,
-    /// Of all keys, oldest first.
-    samples: Mutex<VecDeque<(Instant, Arc<Counted>)>>,
-    /// Requests count one at a time.
-    turn: tokio::sync::Mutex<()>,
+/// Counts all keys with the scope's prefix in one pass. There is no growth, which needs an earlier count.
+///
+/// # Errors
+/// The keys cannot be read.
+pub fn usage(keys: &dyn Keyspace, scope: &KeyScope) -> io::Result<GetUsageResponse> {
+    let mut counter = SizeCounter::new(&scope.requested);
+    count_keys(keys, &mut counter, &[], usize::MAX)?;
+    Ok(GetUsageResponse {
+        store: keys.store()?,
+        ..usage_rows(scope, &[&counter.finish()], None)
+    })
 }
 
-impl UsageCounts {
-    /// A count that is still useful at this revision, and its age.
-    fn reusable(&self, prefix: &[u8], revision: i64) -> Option<(Arc<Counted>, Duration)> {
-        let cached = self.cached.lock();
-        let counted = cached.iter().find(|it| it.prefix == prefix)?.clone();
-        let age = counted.began.elapsed();
-        match counted.revision == revision && !counted.is_partial {
-            true => Some((counted, Duration::ZERO)),
-            // A quick count is never worth reusing.
-            false if counted.took < Duration::from_millis(100) => None,
-            false => (age < counted.took * REUSE_FACTOR).then_some((counted, age)),
+/// The rows for the counts of each of the scope's prefixes. `before` is an earlier count of all keys.
+pub(super) fn usage_rows(
+    scope: &KeyScope,
+    counts: &[&PrefixSizes],
+    before: Option<&PrefixSizes>,
+) -> GetUsageResponse {
+    let mut response = GetUsageResponse::default();
+    let (mut total, mut total_before) = (Size::default(), Some(Size::default()));
+    for sizes in counts {
+        let mut parts = sizes.breakdown();
+        if parts.prefixes.is_empty() && !scope.is_whole() {
+            parts.prefixes.push((sizes.prefix(), sizes.total()));
+            parts.direct.clear();
         }
-    }
-
-    fn remember(&self, counted: &Arc<Counted>) {
-        let mut cached = self.cached.lock();
-        cached.retain(|it| it.prefix != counted.prefix);
-        cached.push_front(counted.clone());
-        cached.truncate(CACHED_MAX);
-    }
-
-    fn add_sample(&self, counted: Arc<Counted>, at: Instant) {
-        let mut samples = self.samples.lock();
-        while samples.len() > 1
-            && samples
-                .front()
-                .is_some_and(|(old, _)| at - *old > GROWTH_PERIOD)
-        {
-            samples.pop_front();
+        for (prefix, size) in parts.prefixes {
+            let before = before.and_then(|it| it.get(prefix));
+            response.prefixes.push(usage_of(prefix, size, before));
         }
-        samples.push_back((at, counted));
+        for (prefix, size) in parts.direct {
+            let before = before.and_then(|it| it.get_direct(prefix));
+            response.direct.push(usage_of(prefix, size, before));
+        }
+        let largest = sizes.largest_keys().iter().map(|it| KeySize {
+            key: escape(&it.key),
+            is_key_cut: it.is_cut,
+            bytes: it.bytes,
+        });
+        response.largest_keys.extend(largest);
+        total = total + sizes.total();
+        let its_before = before.and_then(|it| it.get(sizes.prefix()));
+        total_before = total_before.zip(its_before).map(|(sum, it)| sum + it);
     }
+    response.total = Some(usage_of(&scope.requested, total, total_before));
+    response.prefixes = most_notable(response.prefixes);
+    response.direct.sort_by_key(|it| Reverse(it.bytes));
+    response.largest_keys.sort_by_key(|it| Reverse(it.bytes));
+    response.largest_keys.truncate(LARGEST_KEYS);
+    response.rest = usage_rest(&response);
+    response
+}
+
+/// What the rows of prefixes and direct keys leave of the total; `None` if they have all keys.
+pub fn usage_rest(usage: &GetUsageResponse) -> Option<PrefixUsage> {
+    let less = |all: Option<i64>, part: Option<i64>| all?.checked_sub(part?);
+    let rows = usage.prefixes.iter().chain(&usage.direct);
+    let rest = rows.fold(usage.total.clone()?, |rest, row| PrefixUsage {
+        keys: rest.keys.saturating_sub(row.keys),
+        bytes: rest.bytes.saturating_sub(row.bytes),
+        keys_growth: less(rest.keys_growth, row.keys_growth),
+        bytes_growth: less(rest.bytes_growth, row.bytes_growth),
+        ..rest
+    });
+    (rest.keys > 0).then_some(rest)
 }
 
 fn usage_of(prefix: &[u8], size: Size, before: Option<Size>) -> PrefixUsage {
@@ -114,143 +125,4 @@ fn most_notable(mut rest: Vec<PrefixUsage>) -> Vec<PrefixUsage> {
     }
     listed.sort_by_key(|it| Reverse(it.bytes));
     listed
-}
-
-fn sum(one: Size, other: Size) -> Size {
-    Size {
-        keys: one.keys + other.keys,
-        bytes: one.bytes + other.bytes,
-    }
-}
-
-impl EtcdServer {
-    /// Counts the keys with a prefix, unless that was done recently. Also returns the count's age.
-    async fn count(
-        &self,
-        prefix: &[u8],
-        until: Option<Instant>,
-    ) -> EtcdResult<(Arc<Counted>, Duration)> {
-        let (revision, began) = (self.head()?.revision, Instant::now());
-        if let Some(reusable) = self.usage.reusable(prefix, revision) {
-            return Ok(reusable);
-        }
-        let (mut counter, mut from) = (SizeCounter::new(prefix), Vec::new());
-        let is_partial = loop {
-            let slice_began = Instant::now();
-            let slice =
-                self.search_uncached(|rows| count_keys(rows, &mut counter, &from, SLICE_KEYS));
-            match slice.await? {
-                None => break false,
-                Some(_) if until.is_some_and(|until| Instant::now() >= until) => break true,
-                Some(next) => from = next,
-            }
-            sleep(slice_began.elapsed()).await;
-        };
-        let counted = Arc::new(Counted {
-            prefix: prefix.to_vec(),
-            sizes: counter.finish(),
-            revision,
-            began,
-            took: began.elapsed(),
-            is_partial,
-        });
-        self.usage.remember(&counted);
-        Ok((counted, Duration::ZERO))
-    }
-
-    /// Takes the samples that growth is measured against. Never ends.
-    pub async fn sample_usage(&self) -> Infallible {
-        sleep(FIRST_SAMPLE_AFTER).await;
-        loop {
-            let began = Instant::now();
-            match self.count(&[], None).await {
-                Ok((counted, _)) if counted.is_partial => {}
-                Ok((counted, age)) => self.usage.add_sample(counted, began - age),
-                Err(error) => tracing::debug!(%error, "failed to count keys by prefix"),
-            }
-            sleep(SAMPLE_INTERVAL.max(began.elapsed() * SAMPLE_SHARE)).await;
-        }
-    }
-
-    /// The largest and fastest-growing prefixes of a scope.
-    ///
-    /// # Errors
-    /// This replica cannot serve reads, or the disk failed.
-    pub async fn usage(
-        &self,
-        scope: &KeyScope,
-        consistency: Consistency,
-    ) -> EtcdResult<GetUsageResponse> {
-        self.node.barrier(consistency).await?;
-        let until = Instant::now() + REQUEST_TIME_MAX;
-        let _turn = self.usage.turn.lock().await;
-        let oldest = self.usage.samples.lock().front().cloned();
-        let mut response = GetUsageResponse::default();
-        let (mut total, mut total_before) = (Size::default(), Some(Size::default()));
-        for prefix in &scope.prefixes {
-            let (counted, age) = self.count(prefix, Some(until)).await?;
-            let sample = oldest.as_ref().filter(|_| !counted.is_partial);
-            let before = |prefix: &[u8]| sample?.1.sizes.get(prefix);
-            let mut parts = counted.sizes.breakdown();
-            if parts.is_empty() && !scope.is_whole() {
-                parts.push((prefix, counted.sizes.total()));
-            }
-            let parts = parts.into_iter();
-            response
-                .prefixes
-                .extend(parts.map(|(part, size)| usage_of(part, size, before(part))));
-            total = sum(total, counted.sizes.total());
-            total_before = total_before
-                .zip(before(prefix))
-                .map(|(one, other)| sum(one, other));
-            response.is_partial |= counted.is_partial;
-            response.age_ms = response
-                .age_ms
-                .max(u64::try_from(age.as_millis()).unwrap_or(0));
-            if oldest.is_none() && prefix.is_empty() && !counted.is_partial {
-                self.usage.add_sample(counted.clone(), counted.began);
-            }
-        }
-        Ok(GetUsageResponse {
-            total: Some(usage_of(&scope.requested, total, total_before)),
-            prefixes: most_notable(response.prefixes),
-            growth_seconds: oldest.map_or(0, |(at, _)| at.elapsed().as_secs().max(1)),
-            store: (!scope.is_bound).then(|| self.store()).transpose()?,
-            quotas: self.quota_usage(scope)?,
-            ..response
-        })
-    }
-
-    fn quota_usage(&self, scope: &KeyScope) -> EtcdResult<Vec<QuotaUsage>> {
-        let is_visible = |prefix: &[u8]| {
-            !scope.is_bound || scope.prefixes.iter().any(|own| prefix.starts_with(own))
-        };
-        let quotas = self.quotas()?.into_iter();
-        Ok(quotas
-            .filter(|quota| is_visible(&quota.prefix))
-            .map(|quota| QuotaUsage {
-                prefix: escape(&quota.prefix),
-                limit_bytes: quota.limit_bytes,
-                used_bytes: quota.used_bytes,
-                counts_history: quota.counts_history,
-                is_nearly_full: is_nearly_full(&quota),
-            })
-            .collect())
-    }
-
-    fn store(&self) -> EtcdResult<Store> {
-        self.read(|rows| {
-            let head = quorate_etcd::head(rows)?;
-            let oldest = first_change(rows, head.compacted)?;
-            Ok(Store {
-                revision: head.revision,
-                compacted_revision: head.compacted,
-                keys: head.keys,
-                bytes: head.live_bytes,
-                history_bytes: head.past_bytes,
-                history_from_ms: oldest.map_or(0, |(_, at_ms)| at_ms),
-                leases: head.leases,
-            })
-        })
-    }
 }

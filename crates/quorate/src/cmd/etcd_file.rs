@@ -3,12 +3,11 @@
 //! The file contains every uncompacted change in revision order. A first pass finds the last change of each key, and
 //! values are read only when they are copied, so memory use is bounded for any file size.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::fs::File;
 use std::io::{self, BufWriter, Read, Write};
-use std::ops::Range;
+use std::ops::{ControlFlow, Range};
 use std::os::unix::fs::FileExt;
-use std::path::Path;
 
 use prost::Message;
 use quorate_bbolt::{BoltFile, Place, Sorted, SortedItems, Sorter};
@@ -17,6 +16,7 @@ use quorate_etcd::bucket::ChangeKey;
 use quorate_etcd::log::Auth;
 use quorate_etcd::{KeyRange, KeyValue};
 use quorate_etcd_server::files::EtcdDatabase;
+use quorate_rpc::proto::quorate::keys::Store;
 use sha2::{Digest, Sha256};
 use tonic::Status;
 
@@ -46,7 +46,9 @@ pub(super) struct EtcdFile {
     pub(super) keys: u64,
     /// All leases with the TTL that they were granted.
     pub(super) leases: Vec<LeaseGrantRequest>,
-    /// Where the last value of each key is, by key.
+    /// Of the keys and values of all changes.
+    changed_bytes: u64,
+    /// By key: where its last value is, and then their size.
     places: Sorted,
 }
 
@@ -86,17 +88,15 @@ pub(super) fn read_auth(snapshot: File) -> io::Result<Auth> {
     EtcdDatabase::open(snapshot)?.auth()
 }
 
-/// What is kept of the last change of a key: where it is, or nothing if it is a deletion.
-fn encode(place: Option<Place>) -> Vec<u8> {
-    let encode = |place: Place| [&place.at.to_le_bytes()[..], &place.bytes.to_le_bytes()].concat();
-    place.map(encode).unwrap_or_default()
+fn encode(place: Place) -> Vec<u8> {
+    [&place.at.to_le_bytes()[..], &place.bytes.to_le_bytes()].concat()
 }
 
 fn decode(place: &[u8]) -> Option<Place> {
     let (at, bytes) = place.split_first_chunk()?;
     Some(Place {
         at: u64::from_le_bytes(*at),
-        bytes: u32::from_le_bytes(bytes.try_into().ok()?),
+        bytes: u32::from_le_bytes(*bytes.first_chunk()?),
     })
 }
 
@@ -105,8 +105,7 @@ impl EtcdFile {
     ///
     /// # Errors
     /// It is not an etcd database, is corrupt, or cannot be read.
-    pub(super) fn open(path: &Path) -> io::Result<Self> {
-        let file = File::open(path)?;
+    pub(super) fn open(file: File) -> io::Result<Self> {
         let bytes = file.metadata()?.len();
         let is_verified = check_hash(&file)?;
         let database = EtcdDatabase::open(file)?;
@@ -115,36 +114,50 @@ impl EtcdFile {
                 "its size fits neither a snapshot nor a database: it was truncated or has trailing bytes",
             ));
         }
-        let (revision, places) = places(&database)?;
+        let (revision, changed_bytes, places) = places(&database)?;
         let mut found = Self {
             leases: database.leases()?,
             revision: revision.max(database.compacted()?),
             database,
             is_verified,
             keys: 0,
+            changed_bytes,
             places,
         };
-        found.keys = found.count()?;
+        (found.keys, _) = found.count()?;
         Ok(found)
     }
 
-    fn count(&mut self) -> io::Result<u64> {
+    /// The number of present keys, and their bytes with those of their values.
+    fn count(&mut self) -> io::Result<(u64, u64)> {
         let mut places = self.places.items()?;
-        let mut count = 0;
-        while next_place(&mut places)?.is_some() {
-            count += 1;
+        let (mut keys, mut bytes) = (0, 0);
+        while let Some((_, place)) = places.next_item()? {
+            if let Some(size) = place.last_chunk() {
+                (keys, bytes) = (keys + 1, bytes + u64::from_le_bytes(*size));
+            }
         }
-        Ok(count)
+        Ok((keys, bytes))
     }
 
     /// Prepares the file for reading any range. The places of its keys are written to a temporary file, in key order.
     pub(super) fn into_indexed(mut self) -> io::Result<IndexedFile> {
+        let (keys, bytes) = self.count()?;
+        let totals = Store {
+            revision: self.revision,
+            compacted_revision: self.database.compacted()?,
+            keys,
+            bytes,
+            history_bytes: self.changed_bytes - bytes,
+            history_from_ms: 0,
+            leases: self.leases.len() as u64,
+        };
         let mut index = BufWriter::new(tempfile::tempfile()?);
         let (mut places, mut blocks) = (self.places.items()?, Vec::new());
         let (mut block, mut offset) = (Vec::new(), 0);
         let mut next = next_place(&mut places)?;
         while let Some((key, place)) = next {
-            block.extend(encode(Some(place)));
+            block.extend(encode(place));
             next = next_place(&mut places)?;
             if block.len() >= BLOCK_KEYS * PLACE_BYTES || next.is_none() {
                 index.write_all(&block)?;
@@ -156,7 +169,8 @@ impl EtcdFile {
         drop(places);
         Ok(IndexedFile {
             database: self.database,
-            revision: self.revision,
+            totals,
+            leases: self.leases.iter().map(|it| (it.id, it.ttl)).collect(),
             index: index.into_inner()?,
             blocks,
         })
@@ -174,10 +188,12 @@ impl EtcdFile {
     }
 }
 
-/// The newest revision with a change, and where the last change of each key is.
-fn places(database: &EtcdDatabase) -> io::Result<(i64, Sorted)> {
+/// Calls `each` for every change in revision order, and returns the newest revision.
+fn each_change(
+    database: &EtcdDatabase,
+    mut each: impl FnMut(ChangeKey, KeyValue, Place) -> io::Result<()>,
+) -> io::Result<i64> {
     let mut changes = database.changes()?;
-    let mut sorter = Sorter::new(SORTED_BYTES, Box::new(tempfile::tempfile));
     let mut revision = 1;
     while let Some(item) = changes.next_item()? {
         let change = ChangeKey::decode(item.key);
@@ -188,15 +204,30 @@ fn places(database: &EtcdDatabase) -> io::Result<(i64, Sorted)> {
             continue;
         }
         let kv = KeyValue::decode(item.value)?;
-        let is_put = !change.is_delete;
-        if kv.key.is_empty() || (is_put && kv.mod_revision != revision) {
+        if kv.key.is_empty() || (!change.is_delete && kv.mod_revision != revision) {
             return Err(damaged(&format!(
                 "a change at revision {revision} is corrupt"
             )));
         }
-        sorter.add(&kv.key, &encode(is_put.then_some(item.place)))?;
+        each(change, kv, item.place)?;
     }
-    Ok((revision, sorter.finish()))
+    Ok(revision)
+}
+
+/// The newest revision, the bytes of all changes, and the place and size of each key's last change. A deletion has
+/// neither.
+fn places(database: &EtcdDatabase) -> io::Result<(i64, u64, Sorted)> {
+    let mut sorter = Sorter::new(SORTED_BYTES, Box::new(tempfile::tempfile));
+    let mut bytes = 0;
+    let revision = each_change(database, |change, kv, place| {
+        let size = (kv.key.len() + kv.value.len()) as u64;
+        bytes += size;
+        match change.is_delete {
+            true => sorter.add(&kv.key, &[]),
+            false => sorter.add(&kv.key, &[&encode(place)[..], &size.to_le_bytes()].concat()),
+        }
+    })?;
+    Ok((revision, bytes, sorter.finish()))
 }
 
 /// The next key that is not deleted, and where its value is.
@@ -259,35 +290,50 @@ impl OrderedKeys for FileKeys<'_> {
 /// A file whose keys can be read by range.
 pub(super) struct IndexedFile {
     database: EtcdDatabase,
-    pub(super) revision: i64,
+    pub(super) totals: Store,
+    /// The TTL of each lease.
+    pub(super) leases: BTreeMap<i64, i64>,
     index: File,
     /// The last key of each block of the index, and where the block is.
     blocks: Vec<(Vec<u8>, Range<u64>)>,
 }
 
 impl IndexedFile {
-    /// The first `most` keys of a range that begins at `from`, and whether it has more.
-    pub(super) fn range(
+    /// Calls `each` for the present keys of a range, until it returns `Break`.
+    pub(super) fn each_present(
         &self,
-        from: &[u8],
         range: &KeyRange,
-        most: usize,
-    ) -> io::Result<(Vec<KeyValue>, bool)> {
+        mut each: impl FnMut(KeyValue) -> ControlFlow<()>,
+    ) -> io::Result<()> {
+        let from = range.first();
         let first = self.blocks.partition_point(|(last, _)| &last[..] < from);
-        let mut found = Vec::new();
         for (_, at) in &self.blocks[first..] {
             let mut block = vec![0; (at.end - at.start) as usize];
             self.index.read_exact_at(&mut block, at.start)?;
             for place in block.chunks(PLACE_BYTES).filter_map(decode) {
                 let kv = KeyValue::decode(&self.database.file().read(place)?[..])?;
-                match range.holds(&kv.key) {
-                    false if &kv.key[..] < from => {}
-                    true if found.len() < most => found.push(kv),
-                    more => return Ok((found, more)),
+                if &kv.key[..] >= from && (!range.holds(&kv.key) || each(kv).is_break()) {
+                    return Ok(());
                 }
             }
         }
-        Ok((found, false))
+        Ok(())
+    }
+
+    /// Calls `each` with the revision of every change of a key, oldest first, and with the new version unless it is a
+    /// deletion. This reads the whole file.
+    pub(super) fn each_change(
+        &self,
+        key: &[u8],
+        mut each: impl FnMut(i64, Option<KeyValue>),
+    ) -> io::Result<()> {
+        each_change(&self.database, |change, kv, _| {
+            if kv.key == key {
+                each(change.revision, (!change.is_delete).then_some(kv));
+            }
+            Ok(())
+        })?;
+        Ok(())
     }
 }
 
@@ -319,7 +365,7 @@ mod tests {
         };
         let mut database = tempfile::NamedTempFile::new().unwrap();
         quorate_bbolt::write(&quorate_bbolt::measure(fill).unwrap(), &mut database, fill).unwrap();
-        let opened = EtcdFile::open(database.path()).unwrap();
+        let opened = EtcdFile::open(database.reopen().unwrap()).unwrap();
         assert_eq!((opened.keys, opened.revision), (1, 1002));
     }
 }

@@ -1,30 +1,39 @@
 //! `quorate keys`: the size of the etcd keyspace by prefix, its clients, and single keys.
 
+mod old_from;
+mod reader;
 mod text;
 
-use std::time::Duration;
+use quorate_meta::byte_text::unescape;
+use quorate_rpc::proto::quorate::keys::{GetKeyRequest, GetKeyResponse, ListKeysRequest};
+use quorate_server::describe_value;
+use serde_json::Value;
 
-use quorate_rpc::proto::quorate::keys::keys_client::KeysClient;
-use quorate_rpc::proto::quorate::keys::{
-    GetActivityRequest, GetKeyRequest, GetUsageRequest, ListKeysRequest, ListLeasesRequest,
-};
-use quorate_rpc::{Client, Retry};
-use serde::Serialize;
-
+use super::source::Source;
 use crate::answer::CommandOutput;
 use crate::context::Context;
 use crate::error::CliError;
-
-/// Counting a large keyspace takes this long at most.
-const COUNT_TIMEOUT: Duration = Duration::from_secs(30);
+pub(crate) use old_from::with_start;
+use reader::{KeysReader, Topic};
 
 #[derive(Debug, clap::Args)]
+#[command(mut_args = |arg| { let is_option = !arg.is_positional(); arg.global(is_option) })]
 pub(crate) struct Args {
+    /// Short for `keys usage PREFIX`
+    prefix: Option<String>,
     #[command(subcommand)]
     command: Option<Command>,
+    #[command(flatten, next_help_heading = "Without a Quorate cluster")]
+    source: Source,
 }
 
-#[derive(Debug, Default, clap::Args)]
+impl Args {
+    pub(crate) fn needs_cluster(&self) -> bool {
+        !self.source.is_given()
+    }
+}
+
+#[derive(Debug, clap::Args)]
 struct Prefix {
     /// Only keys with this prefix. Write a backslash as \\, and any byte as \xNN
     #[arg(default_value = "", hide_default_value = true)]
@@ -33,7 +42,7 @@ struct Prefix {
 
 #[derive(Debug, clap::Subcommand)]
 enum Command {
-    /// Show the largest and fastest-growing prefixes, the size of the history, and the quotas (the default)
+    /// Show the largest prefixes and keys, their growth, the size of the history, and the quotas (the default)
     Usage(Prefix),
     /// Show the clients that write most, and where
     Writers(Prefix),
@@ -55,115 +64,129 @@ enum Command {
             hide_default_value = true,
             value_name = "NAME"
         )]
-        from: String,
+        start: String,
         /// Number of entries
         #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=1000))]
         limit: u32,
     },
-    /// Show the stored revisions of a key
+    /// Show the stored revisions of a key, and the type of a Milvus or Kubernetes value
     #[command(alias = "get")]
-    Show {
-        /// The key. Write a backslash as \\, and any byte as \xNN
-        key: String,
-        /// Also show the first 64 KiB of its value, escaped
-        #[arg(long)]
-        value: bool,
-        /// The revision of that value. Default: the current one
-        #[arg(long, requires = "value", value_parser = clap::value_parser!(i64).range(1..))]
-        revision: Option<i64>,
-    },
+    Show(ShowArgs),
 }
 
-/// Sends a request of the Keys service.
-macro_rules! ask {
-    ($client:expr, $method:ident, $request:expr) => {{
-        let (client, request): (Client, _) = ($client, $request);
-        let call = client.call(Retry::Idempotent, |replica| {
-            let request = request.clone();
-            async move { KeysClient::new(replica).$method(request).await }
-        });
-        call.await?
-    }};
-}
-
-fn output<T: Serialize>(
-    response: &T,
-    text: impl Fn(&T) -> String,
-) -> Result<CommandOutput, CliError> {
-    CommandOutput::new(response, text(response))
+#[derive(Debug, clap::Args)]
+#[command(group = clap::ArgGroup::new("with_value").args(["value", "raw"]).multiple(true))]
+struct ShowArgs {
+    /// The key. Write a backslash as \\, and any byte as \xNN
+    key: String,
+    /// Also show its value: Milvus's as fields, and any other as with --raw
+    #[arg(long)]
+    value: bool,
+    /// Also show the first 64 KiB of its value, escaped and not decoded
+    #[arg(long)]
+    raw: bool,
+    /// The revision of that value. Default: the current one
+    #[arg(long, requires = "with_value", value_parser = clap::value_parser!(i64).range(1..))]
+    revision: Option<i64>,
 }
 
 pub(crate) async fn run(context: &Context, args: Args) -> Result<CommandOutput, CliError> {
-    match args.command.unwrap_or(Command::Usage(Prefix::default())) {
-        Command::Usage(Prefix { prefix }) => {
-            // This finds out quickly that no replica responds, or that the prefix is not allowed.
-            let probe = ListKeysRequest {
-                prefix: prefix.clone(),
-                limit: 1,
-                ..ListKeysRequest::default()
-            };
-            ask!(context.viewer()?, list_keys, probe);
-            let client = context.with_min_timeout(COUNT_TIMEOUT).patient_viewer()?;
-            output(
-                &ask!(client, get_usage, GetUsageRequest { prefix }),
-                text::usage,
-            )
+    let is_short = args.prefix.is_some();
+    let command = match (args.prefix, args.command) {
+        (prefix, None) => Command::Usage(Prefix {
+            prefix: prefix.unwrap_or_default(),
+        }),
+        (None, Some(command)) => command,
+        (Some(prefix), Some(_)) => {
+            return Err(CliError::usage(format!("unexpected argument {prefix}"))
+                .hint("put a prefix after the subcommand, as in `quorate keys list PREFIX`"));
         }
-        Command::Writers(Prefix { prefix }) => output(
-            &ask!(
-                context.client()?,
-                get_activity,
-                GetActivityRequest { prefix }
-            ),
-            text::writers,
-        ),
-        Command::Watchers(Prefix { prefix }) => output(
-            &ask!(
-                context.client()?,
-                get_activity,
-                GetActivityRequest { prefix }
-            ),
-            text::watchers,
-        ),
-        Command::Leases(Prefix { prefix }) => output(
-            &ask!(context.client()?, list_leases, ListLeasesRequest { prefix }),
-            text::leases,
-        ),
-        Command::Locks(Prefix { prefix }) => output(
-            &ask!(context.client()?, list_leases, ListLeasesRequest { prefix }),
-            text::locks,
-        ),
+    };
+    if args.source.is_given() && matches!(command, Command::Writers(_) | Command::Watchers(_)) {
+        let problem = "only a running Quorate cluster records writers and watchers";
+        return Err(CliError::usage(problem).hint(
+            "with --from or --from-file, use `keys usage`, `list`, `show`, `leases` or `locks`",
+        ));
+    }
+    let reader = KeysReader::new(context, args.source.open(context).await?);
+    match command {
+        Command::Usage(Prefix { prefix }) => {
+            let usage = reader.usage(&prefix).await?;
+            let text = text::usage(&usage, is_short);
+            reader.output(&usage, text, Topic::Usage).await
+        }
+        Command::Writers(Prefix { prefix }) => {
+            let activity = reader.activity(prefix).await?;
+            CommandOutput::new(&activity, text::writers(&activity))
+        }
+        Command::Watchers(Prefix { prefix }) => {
+            let activity = reader.activity(prefix).await?;
+            CommandOutput::new(&activity, text::watchers(&activity))
+        }
+        Command::Leases(Prefix { prefix }) => {
+            let found = reader.leases(prefix).await?;
+            reader
+                .output(&found, text::leases(&found), Topic::Leases)
+                .await
+        }
+        Command::Locks(Prefix { prefix }) => {
+            let found = reader.leases(prefix).await?;
+            reader
+                .output(&found, text::locks(&found), Topic::Leases)
+                .await
+        }
         Command::List {
             prefix: Prefix { prefix },
-            from,
+            start,
             limit,
         } => {
             let request = ListKeysRequest {
                 prefix: prefix.clone(),
-                from,
+                from: start,
                 limit,
             };
-            output(&ask!(context.viewer()?, list_keys, request), |page| {
-                text::level(&prefix, page)
-            })
+            let page = reader.list(request).await?;
+            reader
+                .output(&page, text::level(&prefix, &page), Topic::Level)
+                .await
         }
-        Command::Show {
-            key,
-            value,
-            revision,
-        } => {
-            let request = GetKeyRequest {
-                key: key.clone(),
-                value,
-                revision: revision.unwrap_or(0),
-            };
-            let found = ask!(context.viewer()?, get_key, request);
-            if found.revisions.is_empty() {
-                let problem =
-                    anyhow::anyhow!("key {key} does not exist, and has no stored revisions");
-                return Err(CliError::failed(problem).hint("`quorate keys list PREFIX` lists keys"));
-            }
-            output(&found, |found| text::key(found, value))
-        }
+        Command::Show(args) => show(&reader, args).await,
+    }
+}
+
+async fn show(reader: &KeysReader<'_>, args: ShowArgs) -> Result<CommandOutput, CliError> {
+    let (key, wants_value) = (&args.key, args.value || args.raw);
+    let request = GetKeyRequest {
+        key: key.clone(),
+        value: wants_value,
+        revision: args.revision.unwrap_or(0),
+    };
+    let mut found = reader.key(request).await?;
+    if found.revisions.is_empty() && found.value.is_none() {
+        let problem = match reader.lists_deleted_keys() {
+            true => anyhow::anyhow!("key {key} does not exist, and has no stored revisions"),
+            false => anyhow::anyhow!("key {key} does not exist"),
+        };
+        return Err(CliError::failed(problem).hint("`quorate keys list PREFIX` lists keys"));
+    }
+    describe_for_old_replica(key, &mut found);
+    let text = text::key(&found, wants_value, args.raw);
+    let mut output = reader.output(&found, text, Topic::Revisions).await?;
+    // Scripts get the fields as JSON, not as a string that contains JSON.
+    if let Some(fields) = output.json.pointer_mut("/content/fields")
+        && let Some(Ok(parsed)) = fields.as_str().map(serde_json::from_str::<Value>)
+    {
+        *fields = parsed;
+    }
+    Ok(output)
+}
+
+/// A replica of an earlier release returns only the escaped value.
+fn describe_for_old_replica(key: &str, found: &mut GetKeyResponse) {
+    if found.content.is_none()
+        && !found.is_value_cut
+        && let Some((key, value)) = unescape(key).zip(found.value.as_deref().and_then(unescape))
+    {
+        found.content = describe_value(&key, &value, true);
     }
 }

@@ -7,13 +7,14 @@ mod import;
 mod member_file;
 mod milvus;
 mod mirror;
+mod revision;
 mod signals;
 mod target;
 mod temporary_token;
 mod users;
 
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use futures::StreamExt;
@@ -23,12 +24,15 @@ use serde::Serialize;
 
 use super::etcd_file::EtcdFile;
 use super::etcd_store::{EtcdAccess, EtcdStore, NO_END, OrderedKeys};
+use super::source::blocking;
+use super::source::input::EtcdInput;
 use super::{refused, status};
 use crate::answer::CommandOutput;
 use crate::context::Context;
 use crate::error::{CliError, Exit};
 use import::ClusterImport;
 use mirror::{Equal, Mirror, copy_file};
+use revision::first_revision;
 use signals::Stage;
 use target::{BATCH_BYTES, MigrationTarget, own};
 use users::{UserCopy, UserSource, UsersView};
@@ -57,7 +61,7 @@ pub(crate) struct Args {
         conflicts_with_all = ["from_file", "to", "abandon", "hand_back"]
     )]
     from: Vec<String>,
-    /// Copy from a file: an etcd snapshot, or `member/snap/db` of a stopped member
+    /// Copy from an etcd snapshot, also compressed with gzip, or from a stopped member's data directory
     #[arg(
         long,
         value_name = "FILE",
@@ -65,7 +69,8 @@ pub(crate) struct Args {
     )]
     from_file: Option<PathBuf>,
     /// With --from-file: add this many revisions, and mark all earlier ones as compacted. Use it, for example with
-    /// 1000000000, if etcd took writes after the file was saved
+    /// 1000000000, if etcd took writes after the file was saved. For a snapshot that Quorate saved, the default skips
+    /// all revisions that its cluster can have used since
     #[arg(long, value_name = "COUNT", requires = "from_file", value_parser = clap::value_parser!(i64).range(0..=1 << 60))]
     bump_revision: Option<i64>,
     /// Accepted as in etcdutl; --bump-revision implies it
@@ -131,10 +136,14 @@ pub(crate) async fn run(context: &Context, command: Command) -> Result<CommandOu
 }
 
 async fn copy(context: &Context, args: Args) -> Result<CommandOutput, CliError> {
+    let input = match args.from_file.clone() {
+        Some(path) => Some(blocking(move || EtcdInput::open(&path)).await?),
+        None => None,
+    };
     // The lock keeps etcd from starting while its file is read.
-    let member = args
-        .from_file
-        .as_deref()
+    let member = input
+        .as_ref()
+        .and_then(|input| input.database.as_deref())
         .map(|path| member_file::check(path, args.force))
         .transpose()?;
     let leader = context.client()?;
@@ -146,14 +155,15 @@ async fn copy(context: &Context, args: Args) -> Result<CommandOutput, CliError> 
     if args.abandon {
         return abandon(cluster, leader).await;
     }
-    if let Some(path) = &args.from_file {
+    if let Some((path, input)) = args.from_file.as_deref().zip(input) {
         let has_wal = member.iter().flatten().any(|it| it.check_wal().is_ok());
-        let equal = from_file(context, path.clone(), has_wal, &args, &cluster).await?;
+        let equal = from_file(context, path, input, has_wal, &args, &cluster).await?;
         return answer(equal, endpoints);
     }
-    let etcd = args
-        .etcd
-        .connect(&[&args.from[..], &args.to].concat(), PATIENCE)?;
+    let etcd = match args.to.is_empty() {
+        true => args.etcd.connect("--from", &args.from, PATIENCE).await?,
+        false => args.etcd.connect("--to", &args.to, PATIENCE).await?,
+    };
     let given = etcd.endpoints().join(",");
     let (ours, _) = cluster.head().await.map_err(refused)?;
     let unanswered = |refusal| refused(refusal).context(format!("etcd at {given}"));
@@ -263,14 +273,15 @@ fn answer(equal: Equal, endpoints: Vec<String>) -> Result<CommandOutput, CliErro
 /// Copies a file into the cluster, and lets clients in.
 async fn from_file(
     context: &Context,
-    path: PathBuf,
+    path: &Path,
+    input: EtcdInput,
     has_wal: bool,
     args: &Args,
     cluster: &EtcdStore,
 ) -> Result<Equal, CliError> {
-    let (name, bump) = (path.display().to_string(), args.bump_revision);
+    let name = path.display().to_string();
     let unreadable = |error: io::Error| CliError::from(error).context(name.clone());
-    let opened = tokio::task::spawn_blocking(move || EtcdFile::open(&path)).await;
+    let opened = tokio::task::spawn_blocking(move || EtcdFile::open(input.file)).await;
     let mut file = opened
         .map_err(io::Error::other)
         .flatten()
@@ -286,16 +297,7 @@ async fn from_file(
             "warning: {name} has no hash, so its values could not be verified{risk}"
         );
     }
-    // A member's own database, which has no hash, ends where the member stopped.
-    if bump.is_none() && file.is_verified {
-        quorate_runtime::stderr::tell!(
-            "warning: revisions continue from {}. If etcd took writes after this snapshot was \
-             saved, clients have seen later ones, and their watches will miss changes: restart \
-             all clients, or import into a new cluster with --bump-revision 1000000000",
-            file.revision
-        );
-    }
-    file.revision = file.revision.saturating_add(bump.unwrap_or(0));
+    file.revision = first_revision(&file, args.bump_revision).map_err(unreadable)?;
     let mut users = args.users(UserSource::File(auth)).await?;
     let source = (name, file.revision);
     let (import, target) =

@@ -329,7 +329,11 @@ impl SnapshotData {
         from_aside(move |listener| self.read(|view| work(view, listener)))
     }
 
-    fn read<T>(&self, f: impl FnOnce(&dyn ReadView) -> io::Result<T>) -> io::Result<T> {
+    /// Calls `f` with the machine's rows.
+    ///
+    /// # Errors
+    /// Those of `f`, or the rows cannot be read.
+    pub fn read<T>(&self, f: impl FnOnce(&dyn ReadView) -> io::Result<T>) -> io::Result<T> {
         let read = self.database().view(|view| f(&MachineView(view)));
         // The next one to ask for this snapshot gets a new one in its place.
         read.inspect_err(|_| self.database().set_unreadable())

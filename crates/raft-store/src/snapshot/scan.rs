@@ -5,6 +5,7 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
+use super::SnapshotData;
 use super::hash::StateHash;
 use super::verify::SnapshotSummary;
 use crate::Options;
@@ -42,5 +43,13 @@ impl SnapshotScan {
     pub fn finish(self) -> io::Result<(SnapshotSummary, StateHash)> {
         let staged = self.0.complete()?;
         Ok((staged.summary, staged.rows))
+    }
+
+    /// The snapshot's rows, which can be read for as long as its directory exists.
+    ///
+    /// # Errors
+    /// As [`finish`](Self::finish).
+    pub fn into_data(self) -> io::Result<SnapshotData> {
+        Ok(self.0.complete()?.data)
     }
 }

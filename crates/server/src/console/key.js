@@ -23,17 +23,38 @@ async function revealValue(key, wanted, successor) {
   if (revealed === request) document.getElementById('value')?.scrollIntoView({ block: 'nearest' });
 }
 
-function valueText({ value, is_value_cut: isCut }) {
-  if (value === undefined || value === null) return el('p', { class: 'empty' }, 'The key has been deleted.');
+/** Keeps line breaks and tabs, which `el` would escape. */
+function valueBlock(label, text) {
+  const node = document.createTextNode(text.replace(/[^\n\t]+/g, plain));
+  return el('pre', { class: 'value', role: 'region', 'aria-label': label, tabindex: 0 }, node);
+}
+
+function rawValue({ value, is_value_cut: isCut }) {
   if (value === '') return el('p', { class: 'empty' }, 'The value is empty.');
-  // `el` would escape line breaks and tabs.
-  const text = document.createTextNode(value.replace(/[^\n\t]+/g, plain));
   return [
     isCut && caution('Showing the first 64 KiB. Use etcdctl get for the whole value.'),
-    el('pre', { class: 'value', role: 'region', 'aria-label': 'Value', tabindex: 0 }, text),
+    valueBlock('Value', value),
     remark('Binary bytes and control characters are shown as \\xNN, and a backslash as \\\\.'),
   ];
 }
+
+function valueText(response) {
+  const { value, content } = response;
+  if (value === undefined || value === null) return el('p', { class: 'empty' }, 'The key has been deleted.');
+  if (!content?.fields)
+    return [content?.error && caution(`Cannot show its fields: ${content.error}`), rawValue(response)];
+  const toggle = () => {
+    revealed.isRaw = !revealed.isRaw;
+    draw();
+  };
+  return [
+    revealed.isRaw ? rawValue(response) : valueBlock('Fields', content.fields),
+    el('p', null, el('button', { click: toggle }, revealed.isRaw ? 'Show fields' : 'Show raw value')),
+  ];
+}
+
+const valueType = ({ application, kind, encoding }) =>
+  el('p', null, dimmed('Type: '), `${application} ${kind}`.trim(), encoding && dimmed(` (${encoding})`));
 
 function valueSection(key, latest) {
   const isRevealed = revealed?.key === key;
@@ -83,7 +104,7 @@ function revisionTable(key, page, revisions) {
   return table('Revisions', ['revision', 'change', 'time', '#version', '#size', 'lease', '#value'], page.map(row));
 }
 
-function keyDetails(key, { revisions, more }) {
+function keyDetails(key, { revisions, more, content }) {
   const [latest] = revisions;
   if (!latest) return el('p', { class: 'empty' }, 'This key does not exist, and has no stored revisions.');
   const modified = Number(latest.at_ms) > 0 && relative(Math.min(Number(latest.at_ms), Date.now() - 1000));
@@ -99,6 +120,7 @@ function keyDetails(key, { revisions, more }) {
             { label: 'Lease', value: latest.lease ? 'yes' : 'none', note: latest.lease },
           ],
     ),
+    content && valueType(content),
     valueSection(key, latest),
     el('h2', null, 'Revisions'),
     paged(revisions, 'from', page => revisionTable(key, page, revisions)),

@@ -125,16 +125,31 @@ function quotaTable({ quotas }) {
 const PREFIX_ORDERS = { size: 'bytes', keys: 'keys', growth: 'bytes_growth' };
 const prefixOrder = query => (Object.hasOwn(PREFIX_ORDERS, query.get('by')) ? query.get('by') : 'size');
 
+/** What the rows of prefixes leave of the total. An older replica reports neither this nor direct keys. */
+function otherKeys({ total, prefixes, direct, rest }) {
+  if (direct) return rest;
+  const left = field => prefixes.reduce((sum, it) => sum - Number(it[field]), Number(total[field]));
+  return left('keys') > 0 ? { keys: left('keys'), bytes: left('bytes') } : null;
+}
+
 function largestPrefixes(usage, at, query) {
   const order = prefixOrder(query);
   const field = PREFIX_ORDERS[order];
   const share = order === 'keys' ? 'keys' : 'bytes';
-  const sorted = usage.prefixes.toSorted((a, b) => (b[field] ?? 0) - (a[field] ?? 0));
   const parent = prefixOf(query).lastIndexOf('/') + 1;
+  const directName = prefix =>
+    prefix ? [dimmed('keys directly below '), prefixLink(prefix)] : dimmed('keys without a prefix');
+  const parts = [
+    ...usage.prefixes.map(it => ({ ...it, name: prefixLink(it.prefix, it.prefix.slice(parent) || it.prefix) })),
+    ...(usage.direct ?? []).map(it => ({ ...it, name: directName(it.prefix) })),
+  ];
+  const rest = otherKeys(usage);
+  const sorted = parts.toSorted((a, b) => (b[field] ?? 0) - (a[field] ?? 0));
+  if (rest) sorted.push({ ...rest, prefix: undefined, name: dimmed('all other keys') });
   const row = it => ({
-    key: it.prefix,
+    key: JSON.stringify([it.prefix]),
     cells: [
-      prefixLink(it.prefix, it.prefix.slice(parent) || it.prefix),
+      it.name,
       count(it.keys),
       size(it.bytes),
       shareCell(it[share], usage.total[share]),
@@ -142,7 +157,7 @@ function largestPrefixes(usage, at, query) {
     ],
   });
   const columns = ['prefix', '#keys', '#size', '#share', '#growth'];
-  const none = Number(usage.total.keys) > 0 ? 'These keys have no further prefixes.' : 'No keys with this prefix.';
+  const none = 'No keys with this prefix.';
   return [
     usage.is_partial && caution('Counting ran out of time. Sizes are lower bounds, and prefixes may be missing.'),
     paged(sorted, 'prefixes-from', page => table('Largest prefixes', columns, page.map(row), none), KEY_ROWS),
@@ -153,6 +168,14 @@ function largestPrefixes(usage, at, query) {
         : 'Growth is not known yet.',
     ),
   ];
+}
+
+function largestKeys({ largest_keys: keys, total }) {
+  if (!keys) return remark('This replica runs an earlier release, which does not list the largest keys.');
+  const row = ({ key, is_key_cut: isCut, bytes }) => ({
+    cells: [isCut ? keyText(`${key}…`) : keyLink(key), size(bytes), shareCell(bytes, total.bytes)],
+  });
+  return table('Largest keys', ['key', '#size', '#share'], keys.map(row), 'No keys.');
 }
 
 const clientText = client => client || dimmed(whoami().role === 'operator' ? 'unknown' : 'hidden');
@@ -356,6 +379,8 @@ const keysPage = {
       got.usage.value?.quotas?.length > 0 && [el('h2', null, 'Quotas'), part(got.usage, quotaTable)],
       el('h2', null, 'Browse'),
       part(got.level, level => keyBrowser(level, query)),
+      el('h2', null, 'Largest keys'),
+      part(got.usage, largestKeys),
       el('h2', null, 'Watchers'),
       part(got.activity, watcherTable),
       el('h2', null, 'Locks and elections'),

@@ -210,8 +210,9 @@ impl EtcdFastPath {
             }
             LeaderLocation::Here => {
                 let sender = Direct(caller, http.headers());
-                self.services.count_fast_write(&accepted.request, &sender);
-                self.services.execute(accepted.request, accepted.keys).await
+                let write = self.services.sample_fast_write(&accepted.request, &sender);
+                let result = self.services.execute(accepted.request, accepted.keys).await;
+                self.services.counted(write, result)
             }
             LeaderLocation::There(leader) => {
                 let result = self.forward.forward_fast(&leader, caller, http).await;
@@ -305,8 +306,12 @@ impl RelayFastPath for EtcdFastPath {
         if request.only_reads() || self.services.has_large_response(&request) {
             return None;
         }
-        self.services.count_fast_write(&request, relayed);
-        Some(async move { self.services.execute(request, keys).await }.boxed())
+        let write = self.services.sample_fast_write(&request, relayed);
+        let serving = async move {
+            let result = self.services.execute(request, keys).await;
+            self.services.counted(write, result)
+        };
+        Some(serving.boxed())
     }
 }
 

@@ -8,7 +8,9 @@ use quorate_admin::trail_text;
 use quorate_etcd::api::request_op::Request as Operation;
 use quorate_etcd::api::{self, ResponseHeader};
 use quorate_etcd::{KeyBounds, NamesKeys, ReturnsKeys};
-use quorate_etcd_server::{EtcdResult, LeaseHolder, WatchAnswers, WatchBounds, first_written};
+use quorate_etcd_server::{
+    EtcdResult, LeaseHolder, SampledWrite, WatchAnswers, WatchBounds, first_written,
+};
 use quorate_rpc::proto::etcd::kv_server::Kv;
 use quorate_rpc::proto::etcd::lease_server::Lease;
 use quorate_rpc::proto::etcd::watch_server::Watch;
@@ -59,12 +61,12 @@ impl EtcdServices {
         trail_text(&self.gate.client_name(request))
     }
 
-    /// Counts a write of `key` in the client activity statistics.
-    fn count_write<R: Message>(
+    /// Samples a write of `key` for the client activity statistics.
+    fn sample_write<R: Message>(
         &self,
         request: &Request<R>,
         key: Option<&[u8]>,
-    ) -> Result<(), Status> {
+    ) -> Option<SampledWrite> {
         let describe = || {
             Some((
                 self.gate.client_name(request),
@@ -72,8 +74,22 @@ impl EtcdServices {
                 request.get_ref().encoded_len(),
             ))
         };
-        self.host.member()?.etcd().activity().count_write(describe);
-        Ok(())
+        let replica = self.host.member().ok()?;
+        replica.etcd().activity().sample_write(describe)
+    }
+
+    /// Counts a sampled write once it has a result, and returns that result.
+    pub(super) fn counted<T>(
+        &self,
+        write: Option<SampledWrite>,
+        result: Result<T, Status>,
+    ) -> Result<T, Status> {
+        if let Some(write) = write
+            && let Ok(replica) = self.host.member()
+        {
+            replica.etcd().activity().count_write(write, &result);
+        }
+        result
     }
 
     /// Completes the header of an `EtcdServer` response, which contains only the revision.
@@ -231,21 +247,21 @@ impl Kv for EtcdServices {
     }
 
     async fn put(&self, request: Request<api::PutRequest>) -> GrpcResult<api::PutResponse> {
-        self.count_write(&request, Some(&request.get_ref().key))?;
-        self.run_put(request).await
+        let write = self.sample_write(&request, Some(&request.get_ref().key));
+        self.counted(write, self.run_put(request).await)
     }
 
     async fn delete_range(
         &self,
         request: Request<api::DeleteRangeRequest>,
     ) -> GrpcResult<api::DeleteRangeResponse> {
-        self.count_write(&request, Some(&request.get_ref().key))?;
-        self.run_delete_range(request).await
+        let write = self.sample_write(&request, Some(&request.get_ref().key));
+        self.counted(write, self.run_delete_range(request).await)
     }
 
     async fn txn(&self, request: Request<api::TxnRequest>) -> GrpcResult<api::TxnResponse> {
-        self.count_write(&request, first_written(request.get_ref()))?;
-        self.run_txn(request).await
+        let write = self.sample_write(&request, first_written(request.get_ref()));
+        self.counted(write, self.run_txn(request).await)
     }
 
     async fn compact(

@@ -1,11 +1,16 @@
 //! The Keys service. It adds the activity of the other replicas to this one's.
 
-use quorate_etcd_server::{EtcdError, EtcdResult, KeyScope, merge_activity};
+mod content;
+
+use quorate_etcd_server::inspect::KeyScope;
+use quorate_etcd_server::{EtcdError, EtcdResult, merge_activity};
 use quorate_rpc::proto::quorate::keys::{self, keys_server::Keys};
 use quorate_rpc::proto::quorate::peer::ActivityRequest;
 use tonic::{Request, Response};
 
 use super::{GrpcResult, Services, consistency_of};
+
+pub use content::describe_value;
 
 /// Uses Quorate's status codes instead of etcd's, so that clients can follow the leader.
 fn respond<T>(result: EtcdResult<T>) -> GrpcResult<T> {
@@ -92,7 +97,12 @@ impl Keys for Services {
         respond(
             replica
                 .etcd()
-                .get_key(&scope, request.get_ref(), consistency_of(&request))
+                .get_key(
+                    &scope,
+                    request.get_ref(),
+                    consistency_of(&request),
+                    describe_value,
+                )
                 .await,
         )
     }

@@ -1,11 +1,14 @@
 //! The responses of the Keys service as text.
 
-use quorate_meta::text::format_duration;
+use std::cmp::Reverse;
+
+use quorate_meta::text::{format_duration, plain_lines};
 use quorate_rpc::proto::quorate::keys::{
     GetActivityResponse, GetKeyResponse, GetUsageResponse, Lease, ListKeysResponse,
-    ListLeasesResponse, PrefixUsage, QuotaUsage, Writer,
+    ListLeasesResponse, PrefixUsage, QuotaUsage, ValueContent, Writer,
 };
 
+use super::reader::SourceView;
 use crate::answer::TableColumn::{Number, Text};
 use crate::answer::{TableColumn, bytes, format_pairs, format_table, format_timestamp, or_dash};
 
@@ -30,6 +33,10 @@ fn paragraphs(parts: impl IntoIterator<Item = Option<String>>) -> String {
 
 fn time(ms: u64) -> String {
     or_dash(format_timestamp(ms << 18))
+}
+
+fn share(part: u64, whole: u64) -> String {
+    format!("{:.1} %", part as f64 * 100.0 / whole.max(1) as f64)
 }
 
 fn growth(change: Option<i64>, show: impl Fn(u64) -> String) -> String {
@@ -63,19 +70,68 @@ fn quotas(quotas: &[QuotaUsage]) -> Option<String> {
             true => "nearly full",
             false => "ok",
         };
-        let percent = it.used_bytes as f64 * 100.0 / it.limit_bytes.max(1) as f64;
         vec![
             name.to_owned(),
             bytes(it.used_bytes),
             bytes(it.limit_bytes),
-            format!("{percent:.1} %"),
+            share(it.used_bytes, it.limit_bytes),
             state.to_owned(),
         ]
     });
     (!quotas.is_empty()).then(|| format_table(&columns, rows))
 }
 
-pub(super) fn usage(usage: &GetUsageResponse) -> String {
+/// Rows that add up to the total, most bytes first. Growth has columns only where it is measured.
+fn prefixes(usage: &GetUsageResponse, total: &PrefixUsage) -> String {
+    let columns = [
+        Text("prefix"),
+        Number("keys"),
+        Number("size"),
+        Number("share"),
+        Number("keys growth"),
+        Number("size growth"),
+    ];
+    let columns = &columns[..if usage.growth_seconds > 0 { 6 } else { 4 }];
+    let direct = usage.direct.iter().map(|it| match &*it.prefix {
+        "" => ("(keys without a prefix)".to_owned(), it),
+        prefix => (format!("(keys directly below {prefix})"), it),
+    });
+    let prefixes = usage.prefixes.iter().map(|it| (it.prefix.clone(), it));
+    let mut rows: Vec<_> = prefixes.chain(direct).collect();
+    rows.sort_by_key(|(_, it)| Reverse(it.bytes));
+    rows.extend(
+        usage
+            .rest
+            .iter()
+            .map(|it| ("(all other keys)".to_owned(), it)),
+    );
+    rows.push(("(total)".to_owned(), total));
+    let rows = rows.into_iter().map(|(name, it)| {
+        let cells = [
+            name,
+            it.keys.to_string(),
+            bytes(it.bytes),
+            share(it.bytes, total.bytes),
+            growth(it.keys_growth, |keys| keys.to_string()),
+            growth(it.bytes_growth, bytes),
+        ];
+        cells.into_iter().take(columns.len()).collect()
+    });
+    format_table(columns, rows)
+}
+
+fn largest_keys(usage: &GetUsageResponse, total: &PrefixUsage) -> String {
+    let columns = [Text("largest keys"), Number("size"), Number("share")];
+    let rows = usage.largest_keys.iter().map(|it| {
+        let key = format!("{}{}", it.key, if it.is_key_cut { "…" } else { "" });
+        vec![key, bytes(it.bytes), share(it.bytes, total.bytes)]
+    });
+    let none = "the replica runs an earlier release, which does not list the largest keys";
+    table_or(none, &columns, rows)
+}
+
+/// `may_be_typo`: the prefix was given without a subcommand.
+pub(super) fn usage(usage: &GetUsageResponse, may_be_typo: bool) -> String {
     let store = usage.store.as_ref().map(|it| {
         let revisions = it.revision - it.compacted_revision.max(1);
         let since = match it.history_from_ms {
@@ -93,31 +149,15 @@ pub(super) fn usage(usage: &GetUsageResponse) -> String {
         ])
     });
     let total = usage.total.clone().unwrap_or_default();
-    let row = |name: String, it: &PrefixUsage| {
-        vec![
-            name,
-            it.keys.to_string(),
-            bytes(it.bytes),
-            format!(
-                "{:.1} %",
-                it.bytes as f64 * 100.0 / total.bytes.max(1) as f64
-            ),
-            growth(it.keys_growth, |keys| keys.to_string()),
-            growth(it.bytes_growth, bytes),
-        ]
-    };
-    let columns = [
-        Text("prefix"),
-        Number("keys"),
-        Number("size"),
-        Number("share"),
-        Number("keys growth"),
-        Number("size growth"),
-    ];
-    let rows = usage.prefixes.iter().map(|it| row(it.prefix.clone(), it));
-    let table = match total.keys {
+    let tables = match total.keys {
+        0 if may_be_typo => format!(
+            "no keys have the prefix {}; `quorate keys --help` lists the subcommands",
+            total.prefix
+        ),
         0 => "no keys".to_owned(),
-        _ => format_table(&columns, rows.chain([row("(total)".to_owned(), &total)])),
+        _ => [prefixes, largest_keys]
+            .map(|table| table(usage, &total))
+            .join("\n\n"),
     };
     let notes = [
         (usage.growth_seconds > 0).then(|| {
@@ -135,8 +175,8 @@ pub(super) fn usage(usage: &GetUsageResponse) -> String {
     paragraphs([
         store,
         quotas(&usage.quotas),
-        Some(table),
-        Some(notes.join("; ")),
+        Some(tables),
+        (!notes.is_empty()).then(|| notes.join("; ")),
     ])
 }
 
@@ -306,14 +346,38 @@ pub(super) fn level(prefix: &str, page: &ListKeysResponse) -> String {
     });
     let more = (!page.next.is_empty()).then(|| {
         format!(
-            "there are more; continue with --from '{}'",
+            "there are more; continue with --start '{}'",
             page.next.replace('\'', r"\x27")
         )
     });
     paragraphs([Some(table_or("no keys", &columns, rows)), more])
 }
 
-pub(super) fn key(found: &GetKeyResponse, wants_value: bool) -> String {
+fn value_type(content: &ValueContent) -> String {
+    let name = format!("{} {}", content.application, content.kind);
+    let mut text = format!("type: {}", name.trim_end());
+    if !content.encoding.is_empty() {
+        text += &format!(" ({})", content.encoding);
+    }
+    if !content.error.is_empty() {
+        text += &format!("\ncannot show its fields: {}", content.error);
+    }
+    plain_lines(&text).into_owned()
+}
+
+fn value(found: &GetKeyResponse, is_raw: bool) -> String {
+    let fields = found.content.as_ref().and_then(|it| it.fields.as_ref());
+    match (fields.filter(|_| !is_raw), &found.value) {
+        (Some(fields), _) => plain_lines(fields).into_owned(),
+        (None, Some(value)) if found.is_value_cut => {
+            format!("{value}\n\n(the value is cut after 64 KiB; etcdctl get prints all of it)")
+        }
+        (None, Some(value)) => value.clone(),
+        (None, None) => "(the key does not exist at that revision)".to_owned(),
+    }
+}
+
+pub(super) fn key(found: &GetKeyResponse, wants_value: bool, is_raw: bool) -> String {
     let columns = [
         Number("revision"),
         Text("time"),
@@ -335,15 +399,27 @@ pub(super) fn key(found: &GetKeyResponse, wants_value: bool) -> String {
         }
         row
     });
-    let absent = || wants_value.then(|| "(the key does not exist at that revision)".to_owned());
     paragraphs([
-        Some(format_table(&columns, rows)),
+        (rows.len() > 0).then(|| format_table(&columns, rows)),
         found
             .more
             .then(|| "older revisions are not listed".to_owned()),
-        found.value.clone().or_else(absent),
-        found
-            .is_value_cut
-            .then(|| "(the value is cut after 64 KiB; etcdctl get prints all of it)".to_owned()),
+        found.content.as_ref().map(value_type),
+        wants_value.then(|| value(found, is_raw)),
     ])
+}
+
+pub(super) fn source(source: &SourceView<'_>) -> String {
+    let member = source.member.as_ref().map(|it| {
+        format!(
+            "version {}, revision {}, database of {} with {} in use",
+            it.version,
+            it.revision,
+            bytes(it.database_bytes),
+            bytes(it.database_used_bytes)
+        )
+    });
+    let name = format!("source: {}", source.name);
+    let lines = [Some(name), member, source.limits.map(str::to_owned)];
+    plain_lines(&lines.into_iter().flatten().collect::<Vec<_>>().join("\n")).into_owned()
 }

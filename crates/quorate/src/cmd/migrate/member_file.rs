@@ -2,19 +2,15 @@
 
 use std::path::Path;
 
-use quorate_etcd_server::files::{MemberError, StoppedMember, WAL};
+use quorate_etcd_server::files::{MemberError, StoppedMember};
 
+use crate::cmd::source::input::wal_of;
 use crate::error::CliError;
 
 /// Checks a member's database against its lock, its WAL and its cluster. A snapshot has none of these, and passes.
 pub(super) fn check(path: &Path, is_forced: bool) -> Result<Option<StoppedMember>, CliError> {
     let failed = |error| CliError::failed(error).context(path.display().to_string());
-    let real = path.canonicalize().unwrap_or_else(|_| path.to_owned());
-    let member_directory = real
-        .parent()
-        .filter(|parent| parent.ends_with("snap"))
-        .and_then(Path::parent);
-    let wal = member_directory.map_or_else(|| real.join(WAL), |directory| directory.join(WAL));
+    let wal = wal_of(path);
     let member = match StoppedMember::open(path, &wal) {
         // Reading the file reports what is wrong with it.
         Err(MemberError::Io(_)) if !StoppedMember::has_wal(&wal) => return Ok(None),
@@ -29,7 +25,8 @@ pub(super) fn check(path: &Path, is_forced: bool) -> Result<Option<StoppedMember
     {
         return Err(failed(error).hint("to import this member's data anyway, add --force"));
     }
-    if member_directory
+    if wal
+        .parent()
         .and_then(Path::parent)
         .is_some_and(|directory| directory.join("identity.json").exists())
         && !is_forced

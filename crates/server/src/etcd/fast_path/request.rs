@@ -6,7 +6,7 @@ use std::pin::pin;
 use bytes::{BufMut, Bytes, BytesMut};
 use prost::Message;
 use quorate_etcd::{KeyBounds, api, may_answer_long, only_reads};
-use quorate_etcd_server::first_written;
+use quorate_etcd_server::{SampledWrite, first_written};
 use quorate_runtime::tasks::run_once;
 use tonic::{Request, Status};
 
@@ -85,12 +85,14 @@ impl EtcdServices {
         !bytes.is_ok_and(|bytes| bytes <= RESPONSE_BYTES_MAX)
     }
 
-    /// Counts a write in the client activity statistics, before this replica executes it.
-    pub(crate) fn count_fast_write(&self, kv: &KvRequest, sender: &impl Credentials) {
-        let Ok(replica) = self.host.member() else {
-            return;
-        };
-        replica.etcd().activity().count_write(|| {
+    /// Samples a write for the client activity statistics, before this replica executes it.
+    pub(crate) fn sample_fast_write(
+        &self,
+        kv: &KvRequest,
+        sender: &impl Credentials,
+    ) -> Option<SampledWrite> {
+        let replica = self.host.member().ok()?;
+        replica.etcd().activity().sample_write(|| {
             let (key, bytes) = match kv {
                 KvRequest::Range(_) => return None,
                 KvRequest::Put(put) => (&put.key[..], put.encoded_len()),
@@ -99,7 +101,7 @@ impl EtcdServices {
             };
             let client = self.gate.client_name(sender);
             Some((client, key, bytes))
-        });
+        })
     }
 
     /// Executes a request, and returns the response as a gRPC frame. A read sees this replica's applied state. `keys`

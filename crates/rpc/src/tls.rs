@@ -146,6 +146,22 @@ pub(crate) fn handshake_hint(error: &(dyn Error + 'static)) -> String {
     explain_handshake_error(error).map_or_else(String::new, |meaning| format!(" ({meaning})"))
 }
 
+/// The names in the library's error for a wrong host name, as the end of a message.
+fn valid_names(error: &str) -> String {
+    let Some((_, listed)) = error.split_once("is only valid for ") else {
+        return String::new();
+    };
+    // Each is written as `DnsName("a")` or `IpAddress(10.0.0.1)`.
+    let names = listed
+        .split('(')
+        .filter_map(|part| Some(part.split_once(')')?.0.trim_matches('"')));
+    let names: Vec<_> = names.filter(|name| *name != PEER_NAME).collect();
+    match names.is_empty() {
+        true => String::new(),
+        false => format!(", only for {}", names.join(", ")),
+    }
+}
+
 fn meaning(text: &str) -> Option<String> {
     let word_after = |marker: &str| {
         let rest = &text[text.find(marker)? + marker.len()..];
@@ -155,13 +171,13 @@ fn meaning(text: &str) -> Option<String> {
     };
     if let Some(alert) = word_after("received fatal alert: ") {
         return Some(match alert.as_str() {
-            "CertificateRequired" => {
-                "it requires a client certificate; specify a certificate and key".into()
-            }
+            "CertificateRequired" => "it requires a client certificate".into(),
             "UnknownCA" | "UnknownCa" | "DecryptError" => {
                 "it rejected our certificate: signed by an unknown CA".into()
             }
             "CertificateExpired" => "it rejected our certificate: it has expired".into(),
+            "NoApplicationProtocol" => "it does not speak HTTP/2, which gRPC requires".into(),
+            "ProtocolVersion" => "it supports none of the enabled TLS versions".into(),
             other => format!("it rejected our certificate ({other})"),
         });
     }
@@ -174,7 +190,12 @@ fn meaning(text: &str) -> Option<String> {
             if problem == "UnknownIssuer" || lower.contains("badsignature") {
                 "its certificate is signed by an unknown CA".into()
             } else if lower.contains("not valid for name") || problem == "NotValidForName" {
-                "its certificate is not valid for this host name".into()
+                format!(
+                    "its certificate is not valid for this host name{}",
+                    valid_names(text)
+                )
+            } else if lower.contains("not valid yet") {
+                "its certificate is not valid yet, or this machine's clock is behind".into()
             } else if lower.contains("expired") {
                 "its certificate has expired".into()
             } else {

@@ -13,7 +13,7 @@ use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tokio_rustls::rustls::server::WebPkiClientVerifier;
 use tokio_rustls::rustls::server::danger::ClientCertVerifier;
 use tokio_rustls::rustls::sign::{CertifiedKey, SingleCertAndKey};
-use tokio_rustls::rustls::{self, ClientConfig, RootCertStore, ServerConfig};
+use tokio_rustls::rustls::{self, ClientConfig, InconsistentKeys, RootCertStore, ServerConfig};
 
 use super::certificate::{self, Certificate, is_peer};
 use super::pem::{certificates, private_key};
@@ -98,6 +98,7 @@ fn unusable(path: &Path) -> impl Fn(rustls::Error) -> TlsError {
 /// Certificate with its chain, and key.
 struct Own<'a> {
     path: &'a Path,
+    key_path: &'a Path,
     chain: Vec<CertificateDer<'static>>,
     key: PrivateKeyDer<'static>,
 }
@@ -124,15 +125,48 @@ fn roots(authorities: &Authorities<'_>) -> Result<RootCertStore, TlsError> {
 }
 
 impl<'a> Own<'a> {
-    fn read(files: &'a TlsFiles) -> Result<Option<Self>, TlsError> {
-        let read = |(path, key): (&'a Path, &Path)| {
-            Ok(Self {
-                path,
-                chain: certificates(path)?,
-                key: private_key(key)?,
-            })
+    fn read(files: &'a TlsFiles, provider: &CryptoProvider) -> Result<Option<Self>, TlsError> {
+        let Some((path, key_path)) = files.cert_and_key()? else {
+            return Ok(None);
         };
-        files.cert_and_key()?.map(read).transpose()
+        let own = Self {
+            path,
+            key_path,
+            chain: certificates(path)?,
+            key: private_key(key_path)?,
+        };
+        own.check_key(provider).map(|()| Some(own))
+    }
+
+    /// Checks that the key belongs to the first certificate. Other problems are reported where the pair is used.
+    fn check_key(&self, provider: &CryptoProvider) -> Result<(), TlsError> {
+        let Ok(key) = provider.key_provider.load_private_key(self.key.clone_key()) else {
+            return Ok(());
+        };
+        let mut matches = self
+            .chain
+            .iter()
+            .map(|one| CertifiedKey::new(vec![one.clone()], key.clone()).keys_match());
+        if matches.next() != Some(Err(InconsistentKeys::KeyMismatch.into())) {
+            return Ok(());
+        }
+        let key = self.key_path.display();
+        let problem = match matches.position(|matched| matched.is_ok()) {
+            Some(at) => format!(
+                "the chain is in the wrong order: the key in {key} belongs to certificate {} of {}; \
+                 put that certificate first, followed by its issuers",
+                at + 2,
+                self.chain.len()
+            ),
+            None => format!(
+                "the key in {key} belongs to another certificate; use the key that was created \
+                 with this one"
+            ),
+        };
+        Err(TlsError::Unusable {
+            path: self.path.to_owned(),
+            problem,
+        })
     }
 
     /// The certificate for outgoing connections. Version 1 is allowed, but its key can then not be compared.
@@ -154,7 +188,9 @@ impl<'a> Own<'a> {
 impl Sources {
     fn load(&self) -> Result<Loaded, TlsError> {
         self.protocols.check()?;
-        let (own, outgoing) = (Own::read(&self.files)?, Own::read(&self.options.outgoing)?);
+        let provider = self.protocols.provider();
+        let own = Own::read(&self.files, &provider)?;
+        let outgoing = Own::read(&self.options.outgoing, &provider)?;
         if let Some(own) = own.as_ref().filter(|_| self.is_peer)
             && !own.chain.first().is_some_and(is_peer)
         {

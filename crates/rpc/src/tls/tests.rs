@@ -287,7 +287,34 @@ async fn clients_check_the_name_they_connected_to() {
     let address = serve(Some(ServerTls::for_clients(&files, &[], false).unwrap())).await;
     let ca = authority.ca();
     let tls = ClientTls::new(&[ca.as_path()], &TlsFiles::default()).unwrap();
-    is_refused(&address, tls, "not valid for this host name").await;
+    let expected = "not valid for this host name, only for host-1";
+    is_refused(&address, tls, expected).await;
+}
+
+#[test]
+fn a_wrong_key_is_distinguished_from_a_chain_in_the_wrong_order() {
+    let authority = Authority::new();
+    let one = authority.files("one", &["host-1", PEER_NAME]);
+    let errors = |files: &TlsFiles| {
+        let server = ServerTls::for_clients(files, &[], false).map(drop);
+        let client = ClientTls::from_files(files).map(drop);
+        [server, client].map(|result| result.unwrap_err().to_string())
+    };
+    let mixed = TlsFiles {
+        key: authority.files("two", &[]).key,
+        ..one.clone()
+    };
+    for error in errors(&mixed) {
+        assert!(error.contains("two-key.pem belongs to another"), "{error}");
+    }
+
+    let cert = one.cert.as_ref().unwrap();
+    let reversed = [&authority.ca(), cert].map(|path| std::fs::read(path).unwrap());
+    std::fs::write(cert, reversed.concat()).unwrap();
+    for error in errors(&one) {
+        assert!(error.contains("wrong order"), "{error}");
+        assert!(error.contains("certificate 2 of 2"), "{error}");
+    }
 }
 
 #[tokio::test]

@@ -12,6 +12,7 @@ mod health;
 mod peer;
 mod response_stamp;
 mod sidecar;
+mod wrong_port;
 
 use std::net::SocketAddr;
 use std::sync::Arc;

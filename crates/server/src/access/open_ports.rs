@@ -45,8 +45,13 @@ pub(crate) fn authorize(
             "the DataCoord port accepts only the requests of Milvus's components"
         }
     };
+    let other = if path == "/metrics" {
+        "health"
+    } else {
+        "client"
+    };
     Err(AccessError::Denied(format!(
-        "{problem}; send {path} to the client port"
+        "{problem}; send {path} to the {other} port"
     )))
 }
 

@@ -31,6 +31,7 @@ use super::context::{ClientService, PortContext};
 use super::health::{self, GrpcHealth};
 use super::response_stamp::StampLayer;
 use super::sidecar::SidecarPort;
+use super::wrong_port::{Port, WrongPortLayer};
 use super::{etcd, fallback};
 use crate::access::browser::BrowserLayer;
 use crate::access::layer::GateLayer;
@@ -111,6 +112,7 @@ pub(super) fn service(context: &PortContext, closed: &CancellationToken) -> Clie
         .layer(quorate_rpc::unimplemented_layer(env!("CARGO_PKG_VERSION")))
         .layer(MetricsLayer(monitor.requests.clone()))
         .layer(GateLayer(gate.clone()))
+        .layer(WrongPortLayer(Port::Client, host.clone()))
         .layer(MapResponseLayer::new(context.note_own_writes()))
         .layer(context.forward.clone())
         .layer(ConsistencyLayer(host.clone()))

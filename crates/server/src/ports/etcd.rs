@@ -33,6 +33,7 @@ use tower::util::{MapRequestLayer, MapResponseLayer};
 use super::context::{ClientService, ERROR_MAPPER, PortContext};
 use super::fallback;
 use super::sidecar::SidecarPort;
+use super::wrong_port::{Port, WrongPortLayer};
 use crate::access::browser::BrowserLayer;
 use crate::access::layer::GateLayer;
 use crate::etcd::lock::LockServices;
@@ -98,14 +99,12 @@ pub(super) async fn serve(
     };
     let (host, monitor) = (&context.host, &context.monitor);
     let admission = Arc::new(EtcdAdmission::new(context.watchdog.clone()));
-    let has_metrics = host.config().etcd_client_api;
-    let metrics = has_metrics.then(|| quorate_rpc::health::metrics_route(monitor.clone()));
     let (_, health) = tonic_health::server::health_reporter();
     let router = with_services(Routes::new(health), &context)
         .into_axum_router()
         .layer(axum::middleware::from_fn(fallback::grpc_only))
         .merge(gateway::routes(host.clone()))
-        .merge(metrics.unwrap_or_default());
+        .merge(quorate_rpc::health::metrics_route(monitor.clone()));
     let is_open = host.config().etcd_insecure;
 
     let sidecars = Arc::new(SidecarPort {
@@ -163,6 +162,7 @@ pub(super) async fn serve(
         })
         .layer(quorate_rpc::unimplemented_layer(env!("CARGO_PKG_VERSION")))
         .layer(MetricsLayer(monitor.requests.clone()))
+        .layer(WrongPortLayer(Port::Etcd, host.clone()))
         .layer(GateLayer(context.gate.clone()))
         .layer(EtcdLayer::new(
             host.clone(),

@@ -33,6 +33,7 @@ use tower::{Layer, Service, ServiceExt};
 use super::PeerService;
 use crate::config::Socket;
 use crate::ports::context::{ClientService, PortContext};
+use crate::ports::wrong_port::{self, Port};
 use crate::process::open_files::PEERS_MAX;
 
 const BACKLOG: u32 = 1024;
@@ -173,6 +174,12 @@ impl Service<Request<Body>> for Router {
         Either::Right(match admitted {
             Err(status) => return Either::Left(ready(Ok(not_applied(status).into_http()))),
             Ok(()) if route.is_some() => Box::pin(Oneshot::new(self.clients.clone(), request)),
+            Ok(())
+                if let Some(response) =
+                    wrong_port::response(Port::Peer, &request, &self.service.host) =>
+            {
+                return Either::Left(ready(Ok(response)));
+            }
             // An authenticated replica gets a reserved slot if the port is full.
             Ok(()) => Box::pin(
                 AdmissionLayer::new(|_| true)

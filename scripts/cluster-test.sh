@@ -209,7 +209,7 @@ until_true "data node 1 logs whom it refused" logged datanode-1 "rejected connec
 step "data nodes' ports speak TLS and refuse strangers"
 
 # The peers' port refuses a client's certificate.
-refused "is not a replica's" "$QUORATE" --endpoints "$NET.1:13334" --timeout 3 \
+refused "is the peer port" "$QUORATE" --endpoints "$NET.1:13334" --timeout 3 \
     --tls-ca "$ETC/certs/ca.pem" --tls-cert "$ETC/certs/reader.pem" \
     --tls-key "$ETC/certs/reader-key.pem" collections list
 logged replica-1 "rejected a peer.*reader" || fail "replica 1 does not log the client that acted as a peer"

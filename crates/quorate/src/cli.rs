@@ -2,17 +2,22 @@
 
 pub(crate) mod duration;
 mod environment;
+pub(crate) mod etcdctl;
+mod examples;
 mod groups;
 mod habits;
 pub(crate) mod log;
 mod reach;
+mod subject;
+mod tips;
 pub mod tool;
 
 use std::collections::BTreeSet;
 use std::ffi::OsString;
 
 use clap::error::ErrorKind;
-use clap::{Arg, CommandFactory, FromArgMatches, Parser, Subcommand};
+use clap::parser::ValueSource;
+use clap::{Arg, ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand};
 
 use crate::answer::{CommandOutput, OutputFormat};
 use crate::cli::log::LogSettings;
@@ -99,7 +104,7 @@ pub(crate) enum Command {
     Clock(cmd::clock::Command),
     /// Find problems in the cluster and in Milvus's metadata, also on a plain etcd (read-only)
     Doctor(cmd::doctor::Args),
-    /// Show which etcd keys take the most space, and who writes, watches and locks them
+    /// Show the size, values and clients of etcd keys, also on a plain etcd (read-only)
     Keys(cmd::keys::Args),
     /// Check that all replicas hold the same data
     Check(cmd::check::Args),
@@ -200,6 +205,7 @@ impl Command {
             return true;
         }
         self.serves()
+            || matches!(self, Self::Keys(args) if !args.needs_cluster())
             || matches!(
                 self,
                 Self::Snapshot(_)
@@ -325,27 +331,37 @@ pub fn command() -> clap::Command {
     let command =
         environment::with_trimmed_variables(Args::command(), |name| std::env::var(name).ok());
     let command = reach::with_relevant_help(habits::with_aliases(command.arg(token)));
+    let command = examples::with_examples(etcdctl::without_conflicts(command));
     groups::with_grouped_help(command)
 }
 
 /// An option that is always rejected, because command lines are visible to all users of a machine.
 const BARE_TOKEN: &str = "bare-token";
 
+/// Matches a command line, and says whether it had to be translated from another tool's form.
+fn read(words: &[OsString], command: clap::Command) -> Result<(ArgMatches, bool), clap::Error> {
+    let etcd = cmd::etcd::as_subcommand(words);
+    let translated = etcd.or_else(|| cmd::keys::with_start(words, &command));
+    let words = translated.as_deref().unwrap_or(words);
+    let error = match command.clone().try_get_matches_from(words) {
+        Ok(matches) => return Ok((matches, false)),
+        Err(error) => error,
+    };
+    let translated = subject::translate(words, &command, &error);
+    match translated.or_else(|| habits::translate(words, &command, &error)) {
+        Some(words) => Ok((command.try_get_matches_from(words)?, true)),
+        None => Err(error),
+    }
+}
+
 /// Reads a command line. If it cannot be understood, this says why and ends the process with exit code 2; `--help` and
 /// `--version` end it with 0.
 pub(crate) fn parse(words: &[OsString], release: Release) -> Args {
-    let etcd = cmd::etcd::as_subcommand(words);
-    let words = etcd.as_deref().unwrap_or(words);
     // clap needs a text that lives as long as the process.
     let version: &'static str = release.to_string().leak();
     let command = command().version(version);
-    let understood = command.clone().try_get_matches_from(words);
-    let is_translated = understood.is_err();
-    let matches = understood.or_else(|error| match habits::translate(words, &command, &error) {
-        Some(words) => command.try_get_matches_from(words),
-        None => Err(error),
-    });
-    let matches = matches.unwrap_or_else(|error| error.exit());
+    let (matches, is_translated) =
+        read(words, command).unwrap_or_else(|error| tips::improve(error).exit());
     if matches.contains_id(BARE_TOKEN) {
         let way_out = "a token on the command line is visible to all users of this machine; put it in a file \
          and use --token-file, or set QUORATE_TOKEN";
@@ -353,7 +369,14 @@ pub(crate) fn parse(words: &[OsString], release: Release) -> Args {
             .error(ErrorKind::UnknownArgument, way_out)
             .exit();
     }
-    let args = Args::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
+    let mut args = Args::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
+    args.global.etcdctl.has_user = matches.value_source("user") == Some(ValueSource::CommandLine);
+    if args.global.etcdctl.password.is_some() && args.global.user.is_none() {
+        let problem = "--password requires --user";
+        crate::cli::command()
+            .error(ErrorKind::MissingRequiredArgument, problem)
+            .exit();
+    }
     if is_translated
         && matches!(
             args.command,
@@ -475,6 +498,19 @@ mod tests {
             ("move-leader 2", "leader transfer --to 2"),
             ("get events --since 1h", "events --since 1h"),
             ("segments", "segments list"),
+            ("compact films --wait", "compact --collection films --wait"),
+            ("compact compact", "compact --collection compact"),
+            (
+                "segment ls 7 --limit 7",
+                "segments list --collection 7 --limit 7",
+            ),
+            ("config show a.yaml", "config show --config a.yaml"),
+            ("leader transfer 2", "leader transfer --to 2"),
+            ("watch --collection films", "watch films"),
+            (
+                "collections show --collection=films",
+                "collections show films",
+            ),
             ("-o json members", "member list"),
             ("segments -o json", "segments list"),
             (

@@ -56,6 +56,7 @@ pub(crate) mod server;
 pub(crate) mod shell;
 pub(crate) mod sidecar;
 pub(crate) mod snapshot;
+mod source;
 pub(crate) mod status;
 #[cfg(feature = "reference")]
 pub(crate) mod store;
@@ -141,11 +142,15 @@ fn within<T>(message: T, timeout: std::time::Duration) -> Request<T> {
 
 /// A refusal of one given replica as an error of the command.
 fn refused(status: tonic::Status) -> CliError {
-    match status.code() {
-        tonic::Code::Unavailable | tonic::Code::DeadlineExceeded | tonic::Code::Cancelled => {
-            CliError::unavailable(ClientError::Refused(status))
-        }
-        _ => ClientError::Refused(status).into(),
+    // A status from the server has no source.
+    let is_connection_lost = std::error::Error::source(&status).is_some();
+    let is_late = matches!(
+        status.code(),
+        tonic::Code::Unavailable | tonic::Code::DeadlineExceeded | tonic::Code::Cancelled
+    );
+    match is_connection_lost || is_late {
+        true => CliError::unavailable(ClientError::Refused(status)),
+        false => ClientError::Refused(status).into(),
     }
 }
 

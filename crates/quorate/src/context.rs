@@ -9,8 +9,11 @@ use quorate_rpc::{
     BearerToken, ChannelOptions, Client, ClientOptions, ClientTls, StaleReads, Staleness, TlsFiles,
     channel,
 };
+use tokio::sync::SetOnce;
 
 use crate::answer::OutputFormat;
+use crate::cli::etcdctl::EtcdctlOptions;
+use crate::contact::{Need, Target};
 use crate::error::CliError;
 use crate::user::{PASSWORD, User};
 
@@ -42,6 +45,7 @@ pub struct Global {
     /// Timeout for each request, including retries: seconds, or a duration such as 2s or 1m
     #[arg(
         long,
+        alias = "command-timeout",
         global = true,
         env = "QUORATE_TIMEOUT",
         default_value_t = 10,
@@ -79,18 +83,25 @@ pub struct Global {
         value_name = "FILE"
     )]
     pub(crate) password_file: Option<PathBuf>,
+    #[command(flatten)]
+    pub(crate) etcdctl: EtcdctlOptions,
 }
 
 /// The cluster a command talks to.
 #[derive(Clone, Debug)]
 pub struct Context {
     endpoints: Vec<String>,
+    /// The option that names the endpoints.
+    option: &'static str,
     timeout: Duration,
     tls: TlsFiles,
     /// An endpoint was given as `https://…`.
     wants_tls: bool,
     token: Secret,
     account: Option<Arc<Account>>,
+    etcdctl: EtcdctlOptions,
+    /// Set by the first client of this context or of one derived from it. Later ones may have discovered endpoints.
+    target: Arc<SetOnce<Target>>,
 }
 
 /// The user that a command logs in as.
@@ -108,6 +119,11 @@ impl std::fmt::Debug for Account {
 }
 
 impl Account {
+    fn login(&self) -> Result<Login, CliError> {
+        let (_, login) = self.find().as_ref().map_err(CliError::usage)?;
+        Ok(login.clone())
+    }
+
     fn find(&self) -> &Result<(String, Login), String> {
         self.found.get_or_init(|| {
             let file = self.password_file.as_deref();
@@ -177,19 +193,23 @@ impl Context {
         let given: Vec<&str> = given.filter(|text| !text.is_empty()).collect();
         let endpoints = given.iter().map(|text| endpoint(text, PORT)).collect();
         Self {
-            tls: TlsFiles {
+            tls: global.etcdctl.tls_or(&TlsFiles {
                 cert: global.tls_cert.clone(),
                 key: global.tls_key.clone(),
                 ca: global.tls_ca.clone(),
-            },
+            }),
             token: Secret::new(global.token_file.as_ref(), std::env::var(TOKEN).ok()),
             account: global.user.clone().map(|user| {
                 Arc::new(Account {
-                    user,
+                    user: match &global.etcdctl.password {
+                        Some(password) => user.with_password(password),
+                        None => user,
+                    },
                     password_file: global.password_file.clone(),
                     found: OnceLock::new(),
                 })
             }),
+            etcdctl: global.etcdctl.clone(),
             wants_tls: given.iter().any(|text| text.starts_with("https://")),
             ..Self::for_endpoints(endpoints, Duration::from_secs(global.timeout))
         }
@@ -199,12 +219,20 @@ impl Context {
     pub fn for_endpoints(endpoints: Vec<String>, timeout: Duration) -> Self {
         Self {
             endpoints,
+            option: "--endpoints",
             timeout,
             tls: TlsFiles::default(),
             wants_tls: false,
             token: Secret::None,
             account: None,
+            etcdctl: EtcdctlOptions::default(),
+            target: Arc::default(),
         }
+    }
+
+    /// The endpoints that the command has used first, for [`contact`](crate::contact).
+    pub(crate) fn target(&self) -> &SetOnce<Target> {
+        &self.target
     }
 
     /// Client addresses as given.
@@ -222,6 +250,14 @@ impl Context {
         Self {
             endpoints,
             ..self.clone()
+        }
+    }
+
+    /// The same for addresses that the user gave in another option.
+    pub(crate) fn with_endpoints_from(&self, option: &'static str, endpoints: Vec<String>) -> Self {
+        Self {
+            option,
+            ..self.with_endpoints(endpoints)
         }
     }
 
@@ -294,8 +330,18 @@ impl Context {
                 "use either --user (QUORATE_USER), or --token-file (QUORATE_TOKEN_FILE, QUORATE_TOKEN)",
             ));
         }
-        let (_, login) = account.find().as_ref().map_err(CliError::usage)?;
-        Ok(Some(login.clone()))
+        account.login().map(Some)
+    }
+
+    /// The options that were typed with etcdctl's names. Variables do not count: they are meant for Quorate.
+    pub(crate) fn etcdctl(&self) -> &EtcdctlOptions {
+        &self.etcdctl
+    }
+
+    /// The login of `--user`, if that is on the command line.
+    pub(crate) fn etcdctl_login(&self) -> Result<Option<Login>, CliError> {
+        let account = self.account.as_ref().filter(|_| self.etcdctl.has_user);
+        account.map(|account| account.login()).transpose()
     }
 
     /// A warning when the token or the password can be read by others on its way.
@@ -383,13 +429,44 @@ impl Context {
             deadline: self.timeout,
             channel: ChannelOptions {
                 tls: self.tls()?,
+                connect_timeout: self.etcdctl.connect_timeout(),
                 ..ChannelOptions::default()
             },
             login: self.login()?,
             token: self.token()?,
             ..options
         };
-        Ok(Client::new(self.endpoints.clone(), options)?)
+        self.client_for(Need::Cluster, options)
+    }
+
+    /// Has the endpoints of a server diagnosed, which connects to them without a client of this context.
+    pub(crate) fn diagnose_as(
+        &self,
+        need: Need,
+        tls: Option<ClientTls>,
+        token: Option<BearerToken>,
+    ) -> Result<(), CliError> {
+        let options = ClientOptions {
+            channel: ChannelOptions {
+                tls,
+                ..ChannelOptions::default()
+            },
+            token,
+            ..ClientOptions::default()
+        };
+        self.client_for(need, options).map(drop)
+    }
+
+    fn client_for(&self, need: Need, options: ClientOptions) -> Result<Client, CliError> {
+        let client = Client::new(self.endpoints.clone(), options.clone())?;
+        // Only the first client counts.
+        let _ = self.target.set(Target {
+            need,
+            option: self.option,
+            client: client.clone(),
+            options,
+        });
+        Ok(client)
     }
 }
 

@@ -7,7 +7,7 @@ use quorate_local_cluster::ToolFailure;
 use quorate_meta::text::escape_control_chars;
 use quorate_rpc::client::needs_login;
 use quorate_rpc::{ClientError, ConnectError, with_causes};
-use tonic::Code;
+use tonic::{Code, Status};
 
 /// Exit codes, beside 0 for success.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -81,6 +81,13 @@ impl CliError {
         self.exit
     }
 
+    /// The status with which a server has rejected the request, if that is the cause.
+    pub(crate) fn rejection(&self) -> Option<&Status> {
+        let mut causes = self.error.chain();
+        let rejected = causes.find_map(|cause| cause.downcast_ref::<ClientError>())?;
+        rejected.refusal().and(rejected.status())
+    }
+
     /// Writes the message and gives the exit code.
     pub fn report(&self) -> ExitCode {
         quorate_runtime::stderr::tell!("{self}");
@@ -91,11 +98,8 @@ impl CliError {
     }
 }
 
-/// What to do when the cluster wants to know who calls, or does not let this caller do it.
-fn access_hint(error: &anyhow::Error) -> Option<&'static str> {
-    let mut causes = error.chain();
-    let rejected = causes.find_map(|cause| cause.downcast_ref::<ClientError>())?;
-    let status = rejected.refusal().and(rejected.status())?;
+/// What to do when the cluster rejects the credentials, or lacks the method.
+fn rejection_hint(status: &Status) -> Option<&'static str> {
     match status.code() {
         // The message has its own remedy.
         _ if ["--etcd-user", "--user"]
@@ -115,6 +119,10 @@ fn access_hint(error: &anyhow::Error) -> Option<&'static str> {
             "use another token (--token-file, QUORATE_TOKEN), user (--user) or certificate (--tls-cert, \
              --tls-key) with the required permission",
         ),
+        Code::Unimplemented if status.message().contains("not supported by Quorate") => Some(
+            "the replica runs an earlier release than this command: upgrade the cluster, or use the \
+             binary of its release",
+        ),
         _ => None,
     }
 }
@@ -122,7 +130,8 @@ fn access_hint(error: &anyhow::Error) -> Option<&'static str> {
 impl std::fmt::Display for CliError {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let mut text = with_causes(self.error.as_ref());
-        if let Some(hint) = self.hint.as_deref().or_else(|| access_hint(&self.error)) {
+        let for_rejection = || self.rejection().and_then(rejection_hint);
+        if let Some(hint) = self.hint.as_deref().or_else(for_rejection) {
             text.push_str("; ");
             text.push_str(hint);
         }

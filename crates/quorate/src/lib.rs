@@ -15,6 +15,7 @@ pub mod answer;
 mod certs;
 mod cli;
 mod cmd;
+mod contact;
 mod context;
 mod error;
 mod release;
@@ -105,7 +106,8 @@ async fn run(args: cli::Args, release: Release) -> ExitCode {
     let output = args.global.output;
     let quiet_for_long = !args.command.shows_progress();
     let context = Context::new(&args.global);
-    let work = args.command.run(&context, output, release);
+    let work = Box::pin(args.command.run(&context, output, release));
+    let work = contact::supervise(context.target(), work);
     tokio::pin!(work);
     let result = match tokio::time::timeout(PATIENCE, &mut work).await {
         Ok(result) => result,

@@ -63,6 +63,16 @@ fn read(path: &Path) -> Result<String, String> {
 }
 
 impl User {
+    /// The user with a password that was given separately. As in etcdctl, a colon is then part of the name.
+    pub(crate) fn with_password(&self, password: &str) -> Self {
+        let name = match &self.password {
+            Some(rest) => format!("{}:{rest}", self.name),
+            None => self.name.clone(),
+        };
+        let password = Some(password.to_owned());
+        Self { name, password }
+    }
+
     /// The password that follows the name, or else the one in `file`, or else the one in `variable`. `file_option` is
     /// for the error.
     pub(crate) fn password(

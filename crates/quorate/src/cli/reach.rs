@@ -1,6 +1,8 @@
 //! Determines which global options apply to each command; the others are hidden from its help and cause a warning.
 
-use clap::{ArgMatches, Command, parser::ValueSource};
+use clap::{ArgMatches, Command, Id, parser::ValueSource};
+
+use super::etcdctl;
 
 /// Options that say where the cluster is.
 const CLUSTER: &[&str] = &[
@@ -52,9 +54,13 @@ fn idle(words: &[&str]) -> &'static [&'static str] {
     }
 }
 
-/// The same commands, whose help shows only options that have an effect. All options are still accepted: scripts may
-/// have them.
+/// The same commands, whose help shows the global options after their own, and only those that have an effect. All
+/// options are still accepted: scripts may have them.
 pub(super) fn with_relevant_help(command: Command) -> Command {
+    let command = command.mut_args(|option| match option.is_global_set() {
+        true => option.help_heading("Global options"),
+        false => option,
+    });
     let options: Vec<clap::Arg> = command
         .get_arguments()
         .filter(|option| option.is_global_set())
@@ -90,10 +96,20 @@ pub(super) fn idle_options(matches: &ArgMatches) -> Vec<String> {
         words.push(name);
         at = inner;
     }
-    idle(&words)
-        .iter()
+    let idle = idle(&words);
+    // etcdctl's options have an effect wherever the TLS options do.
+    let is_idle = |id: &&str| {
+        idle.contains(id) || (id.starts_with(etcdctl::PREFIX) && idle.contains(&"tls_ca"))
+    };
+    let given = matches.ids().map(Id::as_str).filter(is_idle);
+    given
         .filter(|id| matches.value_source(id) == Some(ValueSource::CommandLine))
-        .map(|id| format!("--{}", id.replace('_', "-")))
+        .map(|id| {
+            format!(
+                "--{}",
+                id.trim_start_matches(etcdctl::PREFIX).replace('_', "-")
+            )
+        })
         .collect()
 }
 

@@ -8,6 +8,7 @@ use futures::future::join_all;
 use quorate_datanode::{Config, DataNode};
 
 use crate::answer::CommandOutput;
+use crate::contact::Need;
 use crate::context::Context;
 use crate::error::CliError;
 use crate::shutdown;
@@ -120,11 +121,12 @@ async fn route_to(endpoint: &str) -> std::io::Result<IpAddr> {
 pub(crate) async fn run(context: &Context, args: Args) -> Result<CommandOutput, CliError> {
     let stop = shutdown::token(args.exit_with_parent)?;
     let reload = shutdown::hangups()?;
-    let tls = context.tls()?;
+    let (tls, token) = (context.tls()?, context.token()?);
     let listen_tls = match args.listen_tls {
         true => Some(context.node_tls()?),
         false => None,
     };
+    context.diagnose_as(Need::DataNode, tls.clone(), token.clone())?;
     let calling = tls.iter().map(|tls| tls.credentials().clone());
     let called = listen_tls.iter().map(|tls| tls.credentials().clone());
     let shown = calling.chain(called).collect();
@@ -138,7 +140,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<CommandOutput, 
         advertise,
         coordinators: context.endpoints().to_vec(),
         coordinator_tls: tls,
-        coordinator_token: context.token()?,
+        coordinator_token: token,
         listen_tls,
         listen_health: args.health_listen,
         object_store: super::store::store_argument(args.object_store.as_deref())

@@ -113,6 +113,9 @@ fn help() -> String {
         let (effect, details) = flag.describe();
         text.push_str(&format!("\n  {}\n      {effect}: {details}", flag.name));
     }
+    let all = crate::cli::command();
+    let examples = all.find_subcommand(NAME).and_then(|it| it.get_after_help());
+    text.extend(examples.map(|examples| format!("\n\n{examples}")));
     text
 }
 

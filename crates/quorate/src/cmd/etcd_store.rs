@@ -10,13 +10,14 @@ use std::time::Duration;
 use futures::{StreamExt, TryStreamExt, stream};
 use quorate_etcd::KeyValue;
 use quorate_etcd::api::{
-    LeaseGrantRequest, LeaseLeasesRequest, LeaseTimeToLiveRequest, RangeRequest, RangeResponse,
-    ResponseHeader,
+    LeaseGrantRequest, LeaseLeasesRequest, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse,
+    RangeRequest, RangeResponse, ResponseHeader, StatusRequest, StatusResponse,
 };
 use quorate_rpc::channel::is_loopback;
 use quorate_rpc::client::{Login, needs_login};
 use quorate_rpc::proto::etcd::kv_client::KvClient;
 use quorate_rpc::proto::etcd::lease_client::LeaseClient;
+use quorate_rpc::proto::etcd::maintenance_client::MaintenanceClient;
 use quorate_rpc::{
     ChannelOptions, Client, ClientError, ClientOptions, ClientTls, LeaderChannel, MAX_DECODE_BYTES,
     TlsFiles,
@@ -24,7 +25,8 @@ use quorate_rpc::{
 use tokio::time::{Instant, sleep};
 use tonic::{Code, Response, Status};
 
-use crate::context::endpoint;
+use crate::contact::{Need, Target};
+use crate::context::{Context, endpoint};
 use crate::error::CliError;
 use crate::user::{ETCD_PASSWORD, User};
 
@@ -70,6 +72,10 @@ pub(super) struct EtcdAccess {
 }
 
 impl EtcdAccess {
+    pub(super) fn is_given(&self) -> bool {
+        self.etcd_ca.is_some() || self.etcd_user.is_some()
+    }
+
     pub(super) fn has_certificate(&self) -> bool {
         self.etcd_cert.is_some()
     }
@@ -83,17 +89,53 @@ impl EtcdAccess {
         Ok(Some(user.login(password.map_err(CliError::usage)?)))
     }
 
-    /// A client of the etcd cluster at these endpoints, as the user wrote them.
-    pub(super) fn connect(
-        &self,
-        given: &[String],
-        timeout: Duration,
-    ) -> Result<EtcdStore, CliError> {
-        let files = TlsFiles {
+    fn files(&self) -> TlsFiles {
+        TlsFiles {
             ca: self.etcd_ca.clone(),
             cert: self.etcd_cert.clone(),
             key: self.etcd_key.clone(),
+        }
+    }
+
+    /// A client of the etcd cluster at the endpoints that the user wrote in `option`.
+    pub(super) async fn connect(
+        &self,
+        option: &'static str,
+        given: &[String],
+        timeout: Duration,
+    ) -> Result<EtcdStore, CliError> {
+        let connect_timeout = ChannelOptions::default().connect_timeout;
+        let access = (self.files(), self.login()?);
+        Self::open(access, (option, given), (timeout, connect_timeout)).await
+    }
+
+    /// Like [`connect`](Self::connect), for a command that uses no Quorate cluster. etcdctl's options then apply to
+    /// etcd, too.
+    pub(super) async fn connect_from(
+        &self,
+        context: &Context,
+        from: &[String],
+    ) -> Result<EtcdStore, CliError> {
+        let login = match self.login()? {
+            None => context.etcdctl_login()?,
+            login => login,
         };
+        let etcdctl = context.etcdctl();
+        let timeouts = (context.timeout(), etcdctl.connect_timeout());
+        Self::open(
+            (etcdctl.tls_or(&self.files()), login),
+            ("--from", from),
+            timeouts,
+        )
+        .await
+    }
+
+    /// Fails if the endpoints or the TLS options are a mistake.
+    async fn open(
+        (files, login): (TlsFiles, Option<Login>),
+        (option, given): (&'static str, &[String]),
+        (timeout, connect_timeout): (Duration, Duration),
+    ) -> Result<EtcdStore, CliError> {
         let is_https = |text: &String| text.trim().starts_with("https://");
         if files.is_empty() && given.iter().any(is_https) {
             let problem = "an endpoint uses https://, but no CA certificate is configured";
@@ -110,7 +152,6 @@ impl EtcdAccess {
             .iter()
             .map(|text| endpoint(text.trim(), PORT))
             .collect();
-        let login = self.login()?;
         if login.is_some() && tls.is_none() && !endpoints.iter().all(|it| is_loopback(it)) {
             quorate_runtime::stderr::tell!(
                 "warning: etcd's password is sent without TLS and can be intercepted; enable TLS \
@@ -119,17 +160,26 @@ impl EtcdAccess {
         }
         let options = ClientOptions {
             login,
+            deadline: timeout,
             attempt_timeout: ATTEMPT_TIMEOUT,
             channel: ChannelOptions {
+                connect_timeout,
                 keep_alive_interval: PING_INTERVAL,
                 tls,
                 ..ChannelOptions::default()
             },
             ..ClientOptions::default()
         };
+        let target = Target {
+            need: Need::Etcd,
+            option,
+            client: Client::new(endpoints, options.clone())?,
+            options,
+        };
+        target.check().await?;
         Ok(EtcdStore {
             is_other_cluster: true,
-            ..EtcdStore::new(Client::new(endpoints, options)?, timeout)
+            ..EtcdStore::new(target.client, timeout)
         })
     }
 }
@@ -294,28 +344,52 @@ impl EtcdStore {
         }
     }
 
-    /// All leases with the TTL that they were granted.
-    pub(super) async fn leases(&self) -> Result<Vec<LeaseGrantRequest>, Status> {
+    /// The version and database size of one member.
+    pub(super) async fn status(&self) -> Result<StatusResponse, Status> {
+        let ask = |member| async move {
+            MaintenanceClient::new(member)
+                .status(StatusRequest {})
+                .await
+        };
+        self.call(ask).await
+    }
+
+    pub(super) async fn lease_ids(&self) -> Result<Vec<i64>, Status> {
         let list = |member| async move {
-            let request = LeaseLeasesRequest {};
-            LeaseClient::new(member).lease_leases(request).await
+            let mut client = LeaseClient::new(member).max_decoding_message_size(MAX_DECODE_BYTES);
+            client.lease_leases(LeaseLeasesRequest {}).await
         };
         let listed = self.call(list).await?.leases;
-        let leases = stream::iter(listed).map(|lease| self.granted(lease.id));
+        Ok(listed.iter().map(|lease| lease.id).collect())
+    }
+
+    /// All leases with the TTL that they were granted.
+    pub(super) async fn leases(&self) -> Result<Vec<LeaseGrantRequest>, Status> {
+        let leases = stream::iter(self.lease_ids().await?).map(|id| self.granted(id));
         let leases: Vec<_> = leases.buffered(LEASES_AT_A_TIME).try_collect().await?;
         Ok(leases.into_iter().flatten().collect())
     }
 
-    /// None for a lease that has just expired.
-    pub(super) async fn granted(&self, id: i64) -> Result<Option<LeaseGrantRequest>, Status> {
+    pub(super) async fn time_to_live(&self, id: i64) -> Result<LeaseTimeToLiveResponse, Status> {
         let ask = |member| async move {
             let request = LeaseTimeToLiveRequest { id, keys: false };
             LeaseClient::new(member).lease_time_to_live(request).await
         };
-        let found = self.call(ask).await?;
-        let ttl = found.granted_ttl;
+        self.call(ask).await
+    }
+
+    /// None for a lease that has just expired.
+    pub(super) async fn granted(&self, id: i64) -> Result<Option<LeaseGrantRequest>, Status> {
+        let ttl = self.time_to_live(id).await?.granted_ttl;
         Ok((ttl > 0).then_some(LeaseGrantRequest { ttl, id }))
     }
+}
+
+/// How many keys like these fit into a page; `None` if there are none.
+pub(super) fn fitting_keys(page: &[KeyValue]) -> Option<i64> {
+    let bytes: usize = page.iter().map(|kv| kv.key.len() + kv.value.len()).sum();
+    let fitting = (page.len() * PAGE_BYTES).checked_div(bytes)?;
+    Some(i64::try_from(fitting).map_or(PAGE_KEYS_MAX, |it| it.clamp(1, PAGE_KEYS_MAX)))
 }
 
 /// Keys in their order, read a part at a time.
@@ -368,12 +442,7 @@ impl KeyPages {
             _ if end == NO_END => None,
             _ => Some(end.to_vec()),
         };
-        let sizes = page.kvs.iter().map(|kv| kv.key.len() + kv.value.len());
-        let bytes: usize = sizes.sum();
-        if let Some(fitting) = (page.kvs.len() * PAGE_BYTES).checked_div(bytes) {
-            let fitting = i64::try_from(fitting).unwrap_or(PAGE_KEYS_MAX);
-            self.page_keys = fitting.clamp(1, PAGE_KEYS_MAX);
-        }
+        self.page_keys = fitting_keys(&page.kvs).unwrap_or(self.page_keys);
         self.read = page.kvs.into();
         Ok(())
     }

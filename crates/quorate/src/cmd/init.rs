@@ -47,7 +47,8 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<CommandOutput, 
     let count = args.members.len();
     // Any member can be asked; the first one is.
     let first = args.members[0].client_address.clone();
-    let client = context.client()?;
+    let at_first = context.with_endpoints_from("--members", vec![first.clone()]);
+    let client = at_first.client()?;
     let request = InitRequest {
         members: args.members,
     };

@@ -11,8 +11,8 @@ use quorate_rpc::{Client, ClientError, Retry};
 use serde::Serialize;
 use tokio::time::Instant;
 
-use super::status::{Answers, ask, ask_all_admitted};
-use super::{admin, within};
+use super::status::{Answers, ask_all_admitted, is_rejection, request_status};
+use super::{admin, refused, within};
 use crate::answer::{CommandOutput, TableColumn, format_table, or_dash};
 use crate::context::Context;
 use crate::error::{CliError, Exit};
@@ -317,13 +317,22 @@ async fn relocate(
     members: &[(String, String)],
 ) -> Result<CommandOutput, CliError> {
     let addresses = members.iter().map(|(_, client)| client.clone()).collect();
-    let client = context.with_endpoints(addresses).client()?;
+    let client = context
+        .with_endpoints_from("member relocate", addresses)
+        .client()?;
     let mut replicas = Vec::new();
     for (peer_address, client_address) in members {
-        let status = ask(&client, client_address).await.map_err(|reason| {
-            CliError::unavailable(anyhow::anyhow!("the replica at {client_address}: {reason}"))
-                .hint("start it with its new addresses, or omit it if the others form a majority")
-        })?;
+        let status = request_status(&client, client_address)
+            .await
+            .map_err(|status| {
+                let error = match is_rejection(&status) {
+                    true => refused(status),
+                    false => CliError::unavailable(anyhow::anyhow!("{}", status.message())).hint(
+                        "start it with its new addresses, or omit it if the others form a majority",
+                    ),
+                };
+                error.context(format!("the replica at {client_address}"))
+            })?;
         replicas.push(Replica {
             node_id: status.node_id,
             peer_address: peer_address.clone(),

@@ -9,14 +9,12 @@ use quorate_sidecar::Config;
 
 use crate::answer::CommandOutput;
 use crate::cli::duration::milliseconds;
+use crate::contact::Need;
 use crate::context::Context;
 use crate::error::CliError;
 use crate::shutdown;
 
 #[derive(Debug, clap::Args)]
-#[command(
-    after_help = "Example, with the etcd ports of all replicas:\n  quorate sidecar --endpoints host1:2379,host2:2379,host3:2379"
-)]
 pub(crate) struct Args {
     /// Listen address for etcd clients: Milvus's etcd.endpoints
     #[arg(
@@ -76,6 +74,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<CommandOutput, 
         );
         return Err(CliError::usage(problem).hint("choose another address with --etcd-listen"));
     }
+    context.diagnose_as(Need::Sidecar, None, None)?;
     let config = Config {
         endpoints,
         cluster_id: args.cluster_id,

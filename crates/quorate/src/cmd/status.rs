@@ -15,6 +15,7 @@ use super::{admin, within};
 use crate::answer::{
     CommandOutput, TableColumn, format_pairs, format_table, format_timestamp, or_dash,
 };
+use crate::contact::Target;
 use crate::context::Context;
 use crate::error::{CliError, Exit};
 
@@ -45,6 +46,9 @@ struct ReplicaView {
     /// Whether the member that the others know at this address answers, and not a replica without its data.
     takes_part: bool,
     error: Option<String>,
+    /// What is at an endpoint that is not a replica's client port.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    mistake: Option<String>,
     health: String,
     health_reason: String,
     node_id: u64,
@@ -120,6 +124,8 @@ struct ClusterView {
     replicas: Vec<ReplicaView>,
     collections: u64,
     segments: u64,
+    /// How many of `segments` are dropped.
+    dropped_segments: u64,
     channels: u64,
     data_nodes: u64,
     index_nodes: u64,
@@ -269,12 +275,18 @@ async fn survey(client: &Client) -> (Answers, Option<Status>) {
     (answers, rejection)
 }
 
-pub(super) async fn ask(client: &Client, address: &str) -> Result<StatusResponse, String> {
-    let answer = request_status(client, address).await;
-    answer.map_err(|status| status.message().to_owned())
+/// Whether a server has responded, but rejects the credentials or lacks the method.
+pub(super) fn is_rejection(status: &Status) -> bool {
+    matches!(
+        status.code(),
+        Code::Unauthenticated | Code::PermissionDenied | Code::Unimplemented
+    )
 }
 
-async fn request_status(client: &Client, address: &str) -> Result<StatusResponse, Status> {
+pub(super) async fn request_status(
+    client: &Client,
+    address: &str,
+) -> Result<StatusResponse, Status> {
     let ask = async {
         let replica = client.channel_to(address).await;
         let replica = replica.map_err(|error| match error {
@@ -298,6 +310,9 @@ pub(super) fn root_of(error: &(dyn std::error::Error + 'static)) -> String {
 pub(crate) async fn run(context: &Context, args: Args) -> Result<CommandOutput, CliError> {
     let client = context.client()?;
     let mut view = view_of(ask_all_admitted(&client).await?);
+    if let Some(target) = context.target().get() {
+        name_wrong_endpoints(&mut view, target).await;
+    }
     if view.serving {
         view.running_out = running_out::ask(&client, REPLICA_TIMEOUT).await;
     }
@@ -305,6 +320,20 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<CommandOutput, 
     let is_well = args.serving || view.attention.is_empty();
     let answer = CommandOutput::new(&view, text)?.exit_unless(is_well, Exit::Attention);
     Ok(answer.exit_unless(view.serving, Exit::Unavailable))
+}
+
+/// Says what is at the endpoints that are no member's, if others are right. If none is, the whole command fails.
+async fn name_wrong_endpoints(view: &mut ClusterView, target: &Target) {
+    if view.replicas.iter().all(|one| !one.reachable) {
+        return;
+    }
+    let strangers = view.replicas.iter_mut();
+    let strangers = strangers.filter(|one| !one.reachable && one.peer_address.is_empty());
+    let strangers = strangers.filter(|one| target.client.endpoints().contains(&one.client_address));
+    join_all(strangers.map(|one| async {
+        one.mistake = target.mistake_at(&one.client_address).await;
+    }))
+    .await;
 }
 
 fn view_of(answers: Answers) -> ClusterView {
@@ -352,6 +381,7 @@ fn view_of(answers: Answers) -> ClusterView {
         cluster_id: best.cluster_id,
         collections: best.collections,
         segments: best.segments,
+        dropped_segments: best.dropped_segments,
         channels: best.channels,
         data_nodes: best.data_nodes,
         index_nodes: best.index_nodes,
@@ -389,6 +419,9 @@ fn remarks(replica: &ReplicaView, is_serving: bool) -> Vec<Remark> {
     let is_member = !replica.peer_address.is_empty();
     let remark = |text: String, wants_action| Remark { text, wants_action };
     let mut remarks = Vec::new();
+    if let Some(mistake) = &replica.mistake {
+        return vec![remark(format!("{mistake}; correct --endpoints"), false)];
+    }
     match (&replica.error, replica.health.as_str()) {
         (Some(error), _) => {
             remarks.push(remark(
@@ -454,6 +487,7 @@ fn replica_view(
         reachable: answer.is_ok(),
         takes_part: member.is_some_and(|member| member.node_id == status.node_id),
         error: answer.as_ref().err().cloned(),
+        mistake: None,
         health: status.health,
         health_reason: status.health_reason,
         node_id: member.map_or(status.node_id, |member| member.node_id),
@@ -516,7 +550,8 @@ fn text_of(view: &ClusterView) -> String {
         None => "none".to_owned(),
     };
     let is_spare = |replica: &&ReplicaView| replica.peer_address.is_empty();
-    let answering = view.replicas.iter().filter(|one| one.reachable);
+    let replicas = || view.replicas.iter().filter(|one| one.mistake.is_none());
+    let answering = replicas().filter(|one| one.reachable);
     let answering = answering
         .filter(|one| one.takes_part || is_spare(one))
         .count();
@@ -531,7 +566,7 @@ fn text_of(view: &ClusterView) -> String {
         ),
         (
             "replicas",
-            format!("{answering} of {} reachable", view.replicas.len()),
+            format!("{answering} of {} reachable", replicas().count()),
         ),
         ("leader", leader),
     ];
@@ -540,7 +575,13 @@ fn text_of(view: &ClusterView) -> String {
         summary.extend([
             ("term", view.term.to_string()),
             ("collections", view.collections.to_string()),
-            ("segments", view.segments.to_string()),
+            (
+                "segments",
+                match view.dropped_segments {
+                    0 => view.segments.to_string(),
+                    dropped => format!("{} ({dropped} dropped)", view.segments),
+                },
+            ),
             ("channels", view.channels.to_string()),
             ("data nodes", view.data_nodes.to_string()),
         ]);
@@ -568,7 +609,7 @@ fn text_of(view: &ClusterView) -> String {
         TableColumn::Text("version"),
         TableColumn::Text("round trip to"),
     ];
-    let rows = view.replicas.iter().map(|replica| {
+    let rows = replicas().map(|replica| {
         let mut row = vec![
             or_dash(if replica.node_id == 0 {
                 String::new()

@@ -134,12 +134,22 @@ pub(crate) async fn run(
         output,
         heard: Instant::now(),
     };
+    let mut lacking = 0;
     for endpoint in endpoints.iter().cycle() {
         let lost = match reader.follow(endpoint).await {
             Ended::Unread => break,
             Ended::Failed(error) => return Err(error),
             Ended::Lost(status) => status,
         };
+        // During an upgrade, another replica may have the method.
+        lacking = if lost.code() == Code::Unimplemented {
+            lacking + 1
+        } else {
+            0
+        };
+        if lacking == endpoints.len() {
+            return Err(refused(lost));
+        }
         if reader.heard.elapsed() >= context.timeout() {
             let error = CliError::unavailable(ClientError::Refused(lost));
             let token = &reader.request.token;
@@ -164,7 +174,10 @@ impl Reader {
     async fn print_all(&mut self, endpoint: &str) -> Result<std::convert::Infallible, Ended> {
         let silent = |_| Status::unavailable(format!("{endpoint} is not responding"));
         let replica = self.client.channel_to(endpoint).await;
-        let replica = replica.map_err(|error| Status::unavailable(error.to_string()))?;
+        let replica = replica.map_err(|error| match error {
+            ClientError::Refused(login) => login,
+            error => Status::unavailable(error.to_string()),
+        })?;
         let mut replica = HandoffClient::new(replica).max_decoding_message_size(MAX_DECODE_BYTES);
         let watching = replica.watch(within(self.request.clone(), STREAM_TIMEOUT));
         let mut events = timeout(BEGIN_TIMEOUT, watching)

@@ -5,11 +5,11 @@ use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt;
 use std::process::{Command, Output, Stdio};
 
-const BINARY: &str = env!("CARGO_BIN_EXE_quorate");
+pub(crate) const BINARY: &str = env!("CARGO_BIN_EXE_quorate");
 const SAMPLE: &str = "../../tests/data/sample.parquet";
 
 /// What each command needs, and its exit code when no replica is there. None: it starts servers.
-const COMMANDS: &[(&str, &str, Option<i32>)] = &[
+pub(crate) const COMMANDS: &[(&str, &str, Option<i32>)] = &[
     ("status", "", Some(3)),
     ("init", "--members 127.0.0.1:1=NOBODY", Some(3)),
     ("member list", "", Some(3)),
@@ -68,6 +68,7 @@ const COMMANDS: &[(&str, &str, Option<i32>)] = &[
     ("gc adopt", "", Some(3)),
     ("gc pause", "", Some(3)),
     ("gc resume", "", Some(3)),
+    ("clock hold", "", Some(3)),
     ("clock count", "", Some(3)),
     ("clock take-back", "", Some(3)),
     ("check", "", Some(3)),
@@ -113,7 +114,7 @@ const COMMANDS: &[(&str, &str, Option<i32>)] = &[
     ("version", "", Some(0)),
 ];
 
-fn quorate(words: &str) -> Command {
+pub(crate) fn quorate(words: &str) -> Command {
     let mut command = Command::new(BINARY);
     for (name, _) in std::env::vars_os() {
         if name.to_string_lossy().starts_with("QUORATE_") {
@@ -126,6 +127,14 @@ fn quorate(words: &str) -> Command {
         .stdout(Stdio::piped())
         .stderr(Stdio::piped());
     command
+}
+
+/// Fills in the placeholders of [`COMMANDS`].
+pub(crate) fn arguments(words: &str, endpoint: &str, folder: &std::path::Path) -> String {
+    words
+        .replace("NOBODY", endpoint)
+        .replace("SAMPLE", SAMPLE)
+        .replace("FOLDER", &folder.display().to_string())
 }
 
 fn assert_ended(words: &str, output: &Output, code: i32) {
@@ -189,11 +198,7 @@ fn exit_codes_are_those_of_the_manual() {
     drop(listener);
     let mut commands = COMMANDS.iter().filter_map(|(name, rest, code)| {
         let code = (*code)?;
-        let rest = rest
-            .replace("NOBODY", &nobody)
-            .replace("SAMPLE", SAMPLE)
-            .replace("FOLDER", &folder.path().display().to_string());
-        let words = format!("{name} {rest}");
+        let words = arguments(&format!("{name} {rest}"), &nobody, folder.path());
         let command = quorate(&words)
             .env("QUORATE_ENDPOINTS", &nobody)
             .env("QUORATE_TIMEOUT", "1")
@@ -253,6 +258,25 @@ fn no_command_is_missing_here() {
     names.sort_unstable();
     listed.sort_unstable();
     assert_eq!(listed, names);
+}
+
+#[test]
+fn a_man_page_has_own_options_first_then_examples_and_exit_codes() {
+    let folder = tempfile::tempdir().unwrap();
+    let words = format!("man --out {}", folder.path().display());
+    assert_ended(&words, &quorate(&words).output().unwrap(), 0);
+    let page = std::fs::read_to_string(folder.path().join("quorate-doctor.1")).unwrap();
+    let parts = [
+        "no\\-files",
+        "GLOBAL OPTIONS",
+        "endpoints",
+        "EXAMPLES",
+        "EXIT STATUS",
+    ];
+    let rest = parts
+        .iter()
+        .try_fold(&*page, |rest, part| Some(rest.split_once(part)?.1));
+    assert!(rest.is_some(), "{page}");
 }
 
 /// This binary in a directory of its own, with nothing on the `PATH`.

@@ -19,7 +19,7 @@ use crate::answer::CommandOutput;
 use crate::cmd::progress::Progress;
 use crate::cmd::{admin, refused, within};
 use crate::context::Context;
-use crate::error::CliError;
+use crate::error::{CliError, Exit};
 use crate::shutdown;
 
 /// How long a replica may take to begin: it may have to catch up first.
@@ -131,6 +131,8 @@ async fn begin(client: &Client, min_index: u64) -> Result<Source, CliError> {
                 }
                 newest = newest.max(Some((as_of_ms, address)));
             }
+            // A rejection says more than another replica that is down.
+            Err(error) if error.exit() == Exit::Unavailable && failed.exit() == Exit::Failed => {}
             Err(error) => failed = error,
         }
     }

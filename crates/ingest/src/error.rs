@@ -30,7 +30,7 @@ pub enum SourceError {
         /// How to convert or fetch the file.
         advice: String,
     },
-    /// The file is truncated, corrupt or in an unrecognized format.
+    /// The file is truncated or corrupt.
     #[error(
         "{} is not a complete Parquet file: {reason}; it may be truncated or corrupt, so copy or \
          download it again", path.display()

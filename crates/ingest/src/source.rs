@@ -96,7 +96,8 @@ impl SourceFile {
                 file: Arc::clone(&chunks.file),
                 at: 0,
             };
-            format::not_parquet(path, content).unwrap_or_else(|| unreadable(path, error))
+            format::not_parquet(path, content, about.len())
+                .unwrap_or_else(|| unreadable(path, error))
         })?;
         let mut source = SourceFile {
             path: path.to_owned(),

@@ -1,9 +1,12 @@
 //! Identifies a file that is not Parquet from its content, and suggests how to convert or fetch it.
 
+mod binary;
+
 use std::io::Read;
 use std::path::Path;
 
 use crate::error::SourceError;
+use binary::{Binary, Remedy};
 
 /// Bytes examined: enough for one line of JSON Lines with the longest possible vector.
 const HEAD_BYTES: u64 = 1 << 20;
@@ -22,16 +25,15 @@ enum Format {
     Html,
     Xml,
     LfsPointer,
-    Gzip,
-    Zip,
     Text,
+    Binary(Binary),
 }
 
 /// The error for a file in another format. `None` if it may be a truncated or corrupt Parquet file.
-pub(super) fn not_parquet(path: &Path, content: impl Read) -> Option<SourceError> {
+pub(super) fn not_parquet(path: &Path, content: impl Read, length: u64) -> Option<SourceError> {
     let mut head = Vec::new();
     content.take(HEAD_BYTES).read_to_end(&mut head).ok()?;
-    let format = detect(&head)?;
+    let format = detect(&head, length)?;
     Some(SourceError::NotParquet {
         path: path.to_owned(),
         format: format.name(),
@@ -39,7 +41,7 @@ pub(super) fn not_parquet(path: &Path, content: impl Read) -> Option<SourceError
     })
 }
 
-fn detect(head: &[u8]) -> Option<Format> {
+fn detect(head: &[u8], length: u64) -> Option<Format> {
     if head.len() < 4 || head.starts_with(b"PAR1") {
         return None;
     }
@@ -47,17 +49,25 @@ fn detect(head: &[u8]) -> Option<Format> {
         return Some(Format::Npy);
     }
     if head.starts_with(b"\x1f\x8b") {
-        return Some(Format::Gzip);
+        return Some(Format::Binary(binary::GZIP));
     }
     if head.starts_with(b"PK\x03\x04") {
-        let is_npz = first_zip_entry(head).is_some_and(|name| name.ends_with(b".npy"));
-        return Some(if is_npz { Format::Npz } else { Format::Zip });
+        return Some(match first_zip_entry(head).unwrap_or_default() {
+            name if name.ends_with(b".npy") => Format::Npz,
+            name if name.ends_with(b"/data.pkl") => Format::Binary(binary::TORCH),
+            b"[Content_Types].xml" | b"docProps/app.xml" | b"_rels/.rels" => {
+                Format::Binary(binary::EXCEL)
+            }
+            _ => Format::Binary(binary::ZIP),
+        });
     }
     let (text, encoding) = decode(head);
     // Some Windows programs end a text file with Ctrl-Z.
     let is_binary = |c: char| c.is_ascii_control() && !c.is_ascii_whitespace() && c != '\u{1a}';
     if text.chars().any(is_binary) {
-        return None;
+        // An encrypted Parquet file has its own signature.
+        let other = binary::detect(head, length).filter(|_| !head.starts_with(b"PARE"));
+        return other.map(Format::Binary);
     }
     let text = text.trim_start_matches('\u{feff}').trim_start();
     Some(detect_text(text, encoding))
@@ -134,9 +144,8 @@ impl Format {
             Self::Html => "an HTML page",
             Self::Xml => "an XML document",
             Self::LfsPointer => "a Git LFS pointer",
-            Self::Gzip => "a gzip file",
-            Self::Zip => "a ZIP archive",
             Self::Text => "a text file",
+            Self::Binary((name, _)) => name,
         }
     }
 
@@ -153,9 +162,9 @@ impl Format {
             let frame = format!("pd.read_json(f, {options}dtype=False, encoding='{encoding}')");
             format!("convert it with: {}", convert("pandas as pd", "", &frame))
         };
-        let numpy = |setup: &str| {
+        let numpy = |imports: &str, setup: &str| {
             let frame = "pd.DataFrame({'id': range(len(v)), 'vector': list(v)})";
-            convert("numpy as np, pandas as pd", setup, frame)
+            convert(&format!("numpy as np, pandas as pd{imports}"), setup, frame)
         };
         match self {
             Self::Table(delimiter, encoding) => {
@@ -168,20 +177,31 @@ impl Format {
             }
             Self::Json(encoding) => json("", encoding),
             Self::JsonLines(encoding) => json("lines=True, ", encoding),
-            Self::Npy => format!("convert it with: {}", numpy("v = np.load(f); ")),
+            Self::Npy => format!("convert it with: {}", numpy("", "v = np.load(f); ")),
             Self::Npz => format!(
                 "convert its first array with: {}",
-                numpy("z = np.load(f); v = z[z.files[0]]; ")
+                numpy("", "z = np.load(f); v = z[z.files[0]]; ")
             ),
             Self::Html | Self::Xml => "the download probably saved a web page or an error \
                 response; fetch the raw file with: curl -fL -o FILE RAW_URL"
                 .to_owned(),
             Self::LfsPointer => "fetch the file in its repository with: git lfs pull".to_owned(),
-            Self::Gzip => format!("decompress it with: gzip -dc '{file}' > FILE"),
-            Self::Zip => format!("extract it with: unzip '{file}'"),
             Self::Text => "write the rows as Parquet, for example with DataFrame.to_parquet in \
                 pandas"
                 .to_owned(),
+            Self::Binary((_, remedy)) => match remedy {
+                Remedy::Decompress(command) => {
+                    format!("decompress it with: {command} '{file}' > FILE")
+                }
+                Remedy::Extract(command) => format!("extract it with: {command} '{file}'"),
+                Remedy::Frame(imports, frame) => {
+                    format!("convert it with: {}", convert(imports, "", frame))
+                }
+                Remedy::Matrix(imports, setup) => {
+                    format!("convert it with: {}", numpy(imports, setup))
+                }
+                Remedy::Advice(text) => text.to_owned(),
+            },
         }
     }
 }
@@ -194,8 +214,12 @@ mod tests {
     const JSON_LINES: &str = "{\"id\": 1, \"vector\": [0.5]}\n{\"id\": 2, \"vector\": [1.5]}\n";
     const POINTER: &str = "version https://git-lfs.github.com/spec/v1\noid sha256:4d7a\nsize 12\n";
 
+    fn detect(bytes: &[u8]) -> Option<Format> {
+        super::detect(bytes, bytes.len() as u64)
+    }
+
     fn message(path: &str, content: &str) -> String {
-        let error = not_parquet(Path::new(path), content.as_bytes());
+        let error = not_parquet(Path::new(path), content.as_bytes(), content.len() as u64);
         error.expect("the format is recognized").to_string()
     }
 
@@ -252,9 +276,15 @@ mod tests {
         };
         assert_eq!(detect(b"\x93NUMPY\x01\x00"), Some(Format::Npy));
         assert_eq!(detect(&zip("arr_0.npy")), Some(Format::Npz));
-        assert_eq!(detect(&zip("rows.parquet")), Some(Format::Zip));
-        assert_eq!(detect(b"PK\x03\x04"), Some(Format::Zip));
-        assert_eq!(detect(b"\x1f\x8b\x08\x00"), Some(Format::Gzip));
+        assert_eq!(
+            detect(&zip("rows.parquet")),
+            Some(Format::Binary(binary::ZIP))
+        );
+        assert_eq!(detect(b"PK\x03\x04"), Some(Format::Binary(binary::ZIP)));
+        assert_eq!(
+            detect(b"\x1f\x8b\x08\x00"),
+            Some(Format::Binary(binary::GZIP))
+        );
     }
 
     #[test]

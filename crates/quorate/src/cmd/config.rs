@@ -1,10 +1,11 @@
 //! `quorate config`: shows and validates a replica's settings without starting it, and reloads running replicas.
 
+mod check;
 mod reload;
 
 use std::collections::BTreeSet;
 use std::ffi::OsString;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use quorate_rpc::proto::quorate::collection::Collection;
 use quorate_server::config::{self, ConfigError, Override, Running, Source};
@@ -13,11 +14,11 @@ use serde::Serialize;
 use super::describe;
 use crate::answer::{CommandOutput, TableColumn, format_table};
 use crate::context::Context;
-use crate::error::{CliError, Exit};
+use crate::error::CliError;
 
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum Command {
-    /// Validate a replica's configuration, and list settings that have no effect
+    /// Validate a replica's configuration or a milvus.yaml, and list settings that have no effect
     Check(CheckArgs),
     /// Show each setting's value and source, and whether changing it requires a restart
     Show(ShowArgs),
@@ -130,7 +131,7 @@ pub(crate) async fn run(
     match command {
         Command::Check(args) => {
             let file = args.file.as_deref().or(args.settings.config.as_deref());
-            check(file, &args.settings, options)
+            check::run(file, variables(options), &args.settings.overrides())
         }
         Command::Show(args) => {
             let own = match &args.collection {
@@ -141,108 +142,6 @@ pub(crate) async fn run(
         }
         Command::Reload => reload::run(context).await,
     }
-}
-
-#[derive(Debug, Default, Serialize)]
-struct Checked {
-    ok: bool,
-    problems: Vec<String>,
-    warnings: Vec<String>,
-    /// What a replica needs besides; its variables and flags may give it.
-    missing: Vec<String>,
-    unused: Vec<UnusedView>,
-}
-
-#[derive(Debug, Serialize)]
-struct UnusedView {
-    name: String,
-    from: String,
-    reason: String,
-}
-
-/// Whether the file consists of `NAME=value` lines, as a data node's environment file does.
-fn is_environment_file(file: &Path) -> bool {
-    // A pipe can be read only once, so leave it to the YAML parser.
-    if !file.is_file() {
-        return false;
-    }
-    let text = std::fs::read_to_string(file).unwrap_or_default();
-    let lines = text.trim_start_matches('\u{feff}').lines().map(str::trim);
-    let lines: Vec<&str> = lines
-        .filter(|line| !line.is_empty() && !line.starts_with('#'))
-        .collect();
-    !lines.is_empty() && lines.into_iter().all(is_assignment)
-}
-
-fn is_assignment(line: &str) -> bool {
-    let line = line.strip_prefix("export ").unwrap_or(line);
-    line.split_once('=').is_some_and(|(name, _)| {
-        !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_')
-    })
-}
-
-fn check(
-    file: Option<&Path>,
-    settings: &Settings,
-    options: &BTreeSet<OsString>,
-) -> Result<CommandOutput, CliError> {
-    if let Some(file) = file.filter(|file| is_environment_file(file)) {
-        let problem = format!(
-            "{} is an environment file (NAME=value), not a replica's configuration file (YAML); it was not checked",
-            file.display()
-        );
-        let text = format!("invalid: {problem}");
-        let view = Checked {
-            problems: vec![problem],
-            ..Checked::default()
-        };
-        return Ok(CommandOutput::new(&view, text)?.exit_unless(false, Exit::Failed));
-    }
-    let (loaded, problems) = config::read(file, variables(options), &settings.overrides());
-    let starts = problems.iter().all(ConfigError::is_tolerated);
-    let view = Checked {
-        ok: problems.is_empty(),
-        problems: problems.iter().map(ToString::to_string).collect(),
-        warnings: loaded.risky_settings(),
-        missing: match starts {
-            true => quorate_server::missing(&loaded.config),
-            false => Vec::new(),
-        },
-        unused: loaded
-            .unused
-            .into_iter()
-            .map(|unused| UnusedView {
-                name: unused.name,
-                from: unused.origin.to_string(),
-                reason: unused.reason,
-            })
-            .collect(),
-    };
-    let mut lines: Vec<String> = Vec::new();
-    lines.extend(view.problems.iter().map(|text| format!("invalid: {text}")));
-    lines.extend(view.warnings.iter().map(|text| format!("warning: {text}")));
-    lines.extend(view.unused.iter().map(|unused| {
-        format!(
-            "no effect: {}: {} ({})",
-            unused.from, unused.name, unused.reason
-        )
-    }));
-    lines.extend(view.missing.iter().map(|text| format!("missing: {text}")));
-    lines.push(match (view.ok, lines.len()) {
-        (false, _) if starts => {
-            "a replica starts with this configuration, but uses defaults instead of the invalid values"
-                .to_owned()
-        }
-        (false, _) => "a replica cannot start with this configuration".to_owned(),
-        (true, _) if !view.missing.is_empty() => {
-            "ok, but a replica also needs the missing settings: set them in this file, a variable or a flag"
-                .to_owned()
-        }
-        (true, 0) => "ok".to_owned(),
-        (true, _) => "ok: a replica starts with this configuration".to_owned(),
-    });
-    let ok = view.ok;
-    Ok(CommandOutput::new(&view, lines.join("\n"))?.exit_unless(ok, Exit::Failed))
 }
 
 #[derive(Debug, Serialize)]

@@ -18,6 +18,7 @@ use std::time::Duration;
 use super::{ETCD_REQUEST_BYTES_MAX, Override, variable};
 pub use flags::{Effect, FLAGS, Flag};
 use given::Given;
+pub(super) use given::is_file_key;
 
 /// The etcd version that Quorate reports. Clients check it: kubeadm requires 3.5.24, and Kubernetes serves lists from
 /// its watch cache only if etcd reports watch progress as 3.5.13 does.

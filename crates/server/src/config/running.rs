@@ -166,6 +166,7 @@ impl Loaded {
         self.config = config;
         self.unused = new.unused;
         self.conflicts = new.conflicts;
+        self.file_kind = new.file_kind;
         self.tolerated = new.tolerated;
         for key in KEYS.iter().filter(|key| !key.needs_restart()) {
             match new.given.remove(key.name) {

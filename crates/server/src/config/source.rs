@@ -8,6 +8,7 @@ use quorate_objects::open::without_login;
 
 use super::Config;
 use super::error::{ConfigError, Origin};
+use super::file_kind::FileKind;
 use super::keys::{KEYS, Key, milvus_keys};
 use super::milvus;
 use super::parse::ValueError;
@@ -64,7 +65,9 @@ pub struct Loaded {
     /// Errors that do not keep a replica from starting.
     pub tolerated: Vec<ConfigError>,
     /// Warnings about Milvus settings in the file that do not work with Quorate as the DataCoord.
-    pub(super) conflicts: Vec<String>,
+    pub conflicts: Vec<String>,
+    /// Which program the file was written for.
+    pub file_kind: FileKind,
     pub(super) given: BTreeMap<&'static str, (String, Origin)>,
 }
 
@@ -86,7 +89,12 @@ pub fn load<V: Into<OsString>>(
         loaded.config.missing_directory(),
     ) {
         (Some(problem), _) => Err(problem),
-        (None, Some(problem)) => Err(ConfigError::Inconsistent(problem.to_owned())),
+        (None, Some(problem)) => {
+            let mismatch = file.and_then(|file| loaded.file_kind.mismatch(file));
+            Err(ConfigError::Inconsistent(
+                mismatch.unwrap_or_else(|| problem.to_owned()),
+            ))
+        }
         (None, None) => Ok(loaded),
     }
 }
@@ -311,10 +319,14 @@ impl Loaded {
                 })
             });
         match entries {
-            Ok(entries) => entries
-                .into_iter()
-                .filter_map(|entry| self.read_entry(path, entry).err())
-                .collect(),
+            Ok(entries) => {
+                let is_ours = |name: &str| KEYS.iter().any(|key| key.name == name);
+                self.file_kind = FileKind::of(&entries, is_ours);
+                let entries = entries.into_iter();
+                entries
+                    .filter_map(|entry| self.read_entry(path, entry).err())
+                    .collect()
+            }
             Err(problem) => vec![problem],
         }
     }

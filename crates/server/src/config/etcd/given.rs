@@ -69,6 +69,11 @@ fn flag_of_key(key: &str) -> String {
     }
 }
 
+/// Whether etcd's configuration file has this key.
+pub(in crate::config) fn is_file_key(key: &str) -> bool {
+    find(&flag_of_key(key)).is_some()
+}
+
 impl Given {
     /// Parses Go's flag syntax: one or two dashes, and a value after `=` or, except for a switch, in the next argument.
     pub(super) fn from_arguments(arguments: &[OsString]) -> Result<Self> {

@@ -6,11 +6,14 @@ mod clock;
 pub(crate) mod collections;
 pub(crate) mod follow;
 mod records;
+mod unknown;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use quorate_etcd::api::RangeRequest;
+use quorate_leadership::follow_clocks;
+use quorate_meta::agreed_time::SHORT_MS;
 use quorate_meta::command::Command;
 use quorate_meta::decide::limits::PARTITIONS_MAX;
 use quorate_meta::model::channel::{belongs_to_root_coord, belongs_to_served_milvus};
@@ -65,6 +68,11 @@ impl Coordinator {
         match self.ask_timestamp().await {
             Ok(told) => {
                 scope.root_clock.hear(told);
+                // After a suspend the replicas' clocks jump. RootCoord's clock shows that this is no brief error.
+                let is_ahead = told.ms_since(scope.clock.stamp()) > SHORT_MS;
+                if is_ahead && told.ms().abs_diff(self.node.clocks_ms()) <= SHORT_MS {
+                    follow_clocks(&self.node, scope).await?;
+                }
                 Ok(told)
             }
             Err(problem) => {

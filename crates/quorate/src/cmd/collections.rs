@@ -89,6 +89,12 @@ pub(crate) enum Command {
         /// Skip the confirmation prompt
         #[arg(long)]
         yes: bool,
+        /// Drop a collection that Milvus no longer has, when Quorate is its DataCoord; this cannot be undone
+        ///
+        /// The leader first verifies that Milvus does not have the collection. If Milvus's keys were lost by accident,
+        /// restore them instead.
+        #[arg(long)]
+        force_unknown: bool,
     },
     /// Restore a dropped collection with its rows, deletes, indexes and settings
     Restore {
@@ -199,7 +205,11 @@ pub(crate) async fn run(context: &Context, command: Command) -> Result<CommandOu
         Command::Unset { collection, keys } => {
             own::alter(context, &collection, Vec::new(), keys).await
         }
-        Command::Drop { collection, yes } => drop_one(context, &collection, yes).await,
+        Command::Drop {
+            collection,
+            yes,
+            force_unknown,
+        } => drop_one(context, &collection, yes, force_unknown).await,
         Command::Restore {
             collection,
             new_name,
@@ -268,20 +278,30 @@ async fn drop_one(
     context: &Context,
     collection: &str,
     yes: bool,
+    is_unknown: bool,
 ) -> Result<CommandOutput, CliError> {
     let client = context.client()?;
     let (name, id) = name_or_id(collection);
-    let asked_about = PreviewDropRequest {
-        name: name.clone(),
-        id,
-        ..Default::default()
-    };
-    dropped::confirm(&client, asked_about, yes).await?;
+    if is_unknown {
+        dropped::confirm_unknown(&client, collection, yes).await?;
+    } else {
+        let asked_about = PreviewDropRequest {
+            name: name.clone(),
+            id,
+            ..Default::default()
+        };
+        dropped::confirm(&client, asked_about, yes).await?;
+    }
     let request = DropCollectionRequest { name, id };
     let reply = client
         .call(Retry::Idempotent, |leader| {
-            let request = request.clone();
-            async move { collections_client(leader).drop_collection(request).await }
+            let (mut collections, request) = (collections_client(leader), request.clone());
+            async move {
+                match is_unknown {
+                    true => collections.drop_unknown_collection(request).await,
+                    false => collections.drop_collection(request).await,
+                }
+            }
         })
         .await?;
     let text = if reply.dropped {
@@ -472,6 +492,7 @@ mod tests {
         let drop = |name: &str| Command::Drop {
             collection: name.to_owned(),
             yes: true,
+            force_unknown: false,
         };
         let dropped = run(&context, drop("books")).await.unwrap();
         assert_eq!(dropped.json["dropped"], true);

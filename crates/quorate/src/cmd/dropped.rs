@@ -5,7 +5,7 @@ use quorate_rpc::{Client, Retry};
 use serde::Serialize;
 
 use super::question::{ask, is_interactive};
-use super::{collections_client, name_or_id};
+use super::{collections_client, describe, name_or_id};
 use crate::answer::{CommandOutput, TableColumn, bytes, format_table, format_timestamp};
 use crate::error::CliError;
 
@@ -64,6 +64,26 @@ pub(super) async fn confirm(
         Err(error) => {
             return Err(CliError::from(error).hint("use --yes to skip the confirmation"));
         }
+    };
+    ask(&question(&dropped), "nothing was dropped").await
+}
+
+/// Like [`confirm`], for a collection that Milvus no longer has.
+pub(super) async fn confirm_unknown(
+    client: &Client,
+    collection: &str,
+    yes: bool,
+) -> Result<(), CliError> {
+    if yes || !is_interactive() {
+        return Ok(());
+    }
+    let found = describe(client, collection).await?;
+    let dropped = Dropped {
+        kind: Kind::Collection.name().to_owned(),
+        name: found.name,
+        rows: found.rows,
+        bytes: found.bytes,
+        ..Default::default()
     };
     ask(&question(&dropped), "nothing was dropped").await
 }

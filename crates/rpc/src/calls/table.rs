@@ -220,11 +220,16 @@ pub(super) static CALLS: &[Call] = &[
     changes(
         "/quorate.collection.v1.Collections/DropCollection",
         OPERATOR,
-        Rejected("use Milvus's drop_collection"),
+        Rejected("use Milvus's drop_collection, or --force-unknown if Milvus no longer has it"),
     )
     .delete(
         "/api/v1/collections/{name}",
         "Drop a collection with all its rows",
+    ),
+    changes(
+        "/quorate.collection.v1.Collections/DropUnknownCollection",
+        OPERATOR,
+        ALLOWED,
     ),
     reads(
         "/quorate.collection.v1.Collections/DescribeCollection",
@@ -362,6 +367,7 @@ pub(super) static CALLS: &[Call] = &[
         OPERATOR,
         UNRELATED,
     ),
+    changes("/quorate.admin.v1.Admin/HoldClockJump", OPERATOR, UNRELATED),
     changes(
         "/quorate.admin.v1.Admin/TakeBackClockJump",
         OPERATOR,
@@ -461,6 +467,13 @@ pub(super) static CALLS: &[Call] = &[
     reads("/quorate.doctor.v1.Doctor/Examine", READER)
         .or_stale()
         .get("/api/v1/doctor", "Check the cluster")
+        .long_as_text(),
+    reads("/quorate.doctor.v1.Doctor/ExamineRisks", READER)
+        .or_stale()
+        .get(
+            "/api/v1/risks",
+            "Check for frequent elections, recent outages and a missing backup",
+        )
         .long_as_text(),
     reads("/quorate.doctor.v1.Doctor/ExamineMilvus", READER)
         .get("/api/v1/doctor/milvus", "Check Milvus's metadata")
@@ -737,11 +750,12 @@ pub(super) static CALLS: &[Call] = &[
 ];
 
 /// The HTTP pages that everybody may read and that are no methods.
-pub(super) static PAGES: [Call; 9] = [
+pub(super) static PAGES: [Call; 10] = [
     // The console. It has no secrets, and asks for everything by calls.
     reads("/", EVERYBODY),
     reads("/console.css", EVERYBODY),
     reads("/console.js", EVERYBODY),
+    reads("/console-rules.html", EVERYBODY),
     reads("/healthz", EVERYBODY),
     reads("/readyz", EVERYBODY),
     reads("/openapi.json", EVERYBODY),

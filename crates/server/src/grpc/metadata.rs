@@ -23,6 +23,7 @@ service! {
 service! {
     impl Collections, any_request, grpc_response {
         coordinator.drop_collection(collection::DropCollectionRequest) -> collection::DropCollectionResponse;
+        coordinator.drop_unknown_collection(collection::DropCollectionRequest) -> collection::DropCollectionResponse;
         coordinator.describe_collection(collection::DescribeCollectionRequest, consistency)
             -> collection::DescribeCollectionResponse;
         coordinator.list_collections(collection::ListCollectionsRequest, consistency)

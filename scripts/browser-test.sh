@@ -6,7 +6,7 @@
 # 2. The console, by every page and action while the leader is killed, with roles off and on. With PICTURES=1
 #    pictures of it go to docs/console.
 # 3. The console with keys only, hostile keys, corrupt Milvus metadata, a reverse proxy, a dead data node,
-#    1,000 collections, no quorum, a failing backup and no replica.
+#    Milvus's nodes, 1,000 collections, no quorum, a missing or failing backup and no replica.
 #
 # Leaves nothing else behind.
 set -euo pipefail

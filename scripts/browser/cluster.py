@@ -6,12 +6,14 @@ import os
 import subprocess
 import time
 import urllib.request
+from collections.abc import Sequence
 from typing import Any
 
 from chrome import WITHIN, Page
 from console import LOOKS, check_access, expect
 
 REPLICAS = (1, 2, 3)
+HEADER_HEIGHT_MAX = 60
 
 
 class Cluster:
@@ -42,20 +44,26 @@ class Cluster:
         self.start(f"node-{node}", "datanode", f"--endpoints={self.endpoints}", f"--listen={self.address(1, 99 + node)}",
                    f"--object-store={self.directory}/scenario-objects")
 
-    def form(self) -> None:
-        for replica in REPLICAS:
-            self.start_replica(replica)
-        members = ",".join(f"{self.address(replica, 1)}={self.address(replica)}" for replica in REPLICAS)
-        command = [self.program, f"--endpoints={self.endpoints}", "init", f"--members={members}"]
+    def form(self, replicas: Sequence[int] = REPLICAS, *options: str) -> None:
+        for replica in replicas:
+            self.start_replica(replica, *options)
+        members = ",".join(f"{self.address(replica, 1)}={self.address(replica)}" for replica in replicas)
+        command = [self.program, f"--endpoints={self.address(replicas[0])}", "init", f"--members={members}"]
         deadline = time.monotonic() + WITHIN
         while (result := subprocess.run(command, capture_output=True, env=self.environment, check=False)).returncode:
             expect(time.monotonic() < deadline, f"quorate init fails: {result.stderr.decode()}")
             time.sleep(0.1)
 
-    def until_serving(self) -> None:
+    def run(self, *arguments: str) -> None:
+        """Runs a command against the cluster."""
+        command = [self.program, f"--endpoints={self.endpoints}", *arguments]
+        result = subprocess.run(command, capture_output=True, env=self.environment, check=False)
+        expect(result.returncode == 0, f"quorate {arguments[0]} fails: {result.stderr.decode()}")
+
+    def until_serving(self, replicas: Sequence[int] = REPLICAS) -> None:
         """Waits until every replica serves reads."""
         deadline = time.monotonic() + WITHIN
-        for replica in REPLICAS:
+        for replica in replicas:
             while True:
                 try:
                     urllib.request.urlopen(f"http://{self.address(replica, 2)}/readyz", timeout=WITHIN).close()
@@ -122,6 +130,17 @@ def check_looks(page: Page, cluster: Cluster) -> None:
         page.look_as(width, height, dark)
         expect(page.evaluate(f"document.documentElement.scrollWidth <= {width}"), f"the page is too wide for {look}")
         check_access(page, cluster.axe, look)
+
+
+def expect_single_lines(page: Page) -> None:
+    """Checks that neither the header nor an address in a table wraps."""
+    height = page.evaluate("document.querySelector('header').offsetHeight")
+    expect(height < HEADER_HEIGHT_MAX, f"the header is {height} pixels high")
+    wrapped = page.evaluate(r"""[...document.querySelectorAll('td span')]
+        .filter(it => /^[\d.]+:\d+$/.test(it.textContent))
+        .filter(it => new Set([...it.getClientRects()].filter(box => box.width).map(box => box.top)).size > 1)
+        .map(it => it.textContent)""")
+    expect(not wrapped, f"addresses wrap: {wrapped}")
 
 
 def requests_for(page: Page, text: str) -> int:

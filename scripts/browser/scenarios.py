@@ -14,10 +14,11 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 
 from chrome import WITHIN, Browser, Page
-from cluster import REPLICAS, Cluster, expect_absent, until_pages, until_tile, until_verdict
+from cluster import REPLICAS, Cluster, expect_absent, expect_single_lines, until_pages, until_tile, until_verdict
 from console import do, expect, has_no_errors, leader_of
-from doctor import doctor_findings, doctor_without_responses
-from keys import hostile_keys, key_activity, key_browser, value_on_request
+from doctor import doctor_findings, doctor_frozen, doctor_without_responses, no_backup, unchecked_files
+from keys import hostile_keys, key_activity, key_browser, value_on_request, value_types
+from milvus import milvus_nodes
 from proxy import Proxy
 
 COLLECTIONS = 1000
@@ -42,6 +43,7 @@ def expect_unknown(page: Page) -> None:
     cells = page.evaluate("[...document.querySelectorAll('[data-head=\"safe to stop\"]')].map(cell => cell.innerText)")
     expect(cells == ["unknown"] * len(REPLICAS), f"safe to stop: {cells}")
     expect_absent(page, "Healthy", "Degraded", "yes:", "can tolerate", "3 of 3")
+    expect_single_lines(page)
 
 
 def keys_only(page: Page, cluster: Cluster) -> None:
@@ -172,16 +174,21 @@ def frozen_replicas(page: Page, cluster: Cluster) -> None:
 
 
 def no_quorum(page: Page, cluster: Cluster) -> None:
-    """a lost quorum is in the verdict and in the timeline"""
+    """a lost quorum is in the verdict and in the timeline, and the outage is reported afterwards"""
     until_tile(page, "Replicas", "3 of 3")
     cluster.kill("replica-2", "replica-3")
     page.until("the verdict is an outage", "document.querySelector('.verdict.bad') !== null")
     page.until("both replicas are unreachable", "document.querySelectorAll('td .badge.bad').length === 2")
     expect_absent(page, "Healthy", "can tolerate")
     page.until("the timeline shows the outage", "document.querySelector('.lanes .outage') !== null")
+    expect_single_lines(page)
     for replica in (2, 3):
         cluster.start_replica(replica)
     until_tile(page, "Replicas", "3 of 3")
+    page.until_text("ended in the last hour; likely cause")
+    expect_absent(page, "Healthy")
+    page.click("Doctor", "nav")
+    page.until_text("was down, and started again")
 
 
 def failing_backup(page: Page, cluster: Cluster) -> None:
@@ -218,8 +225,10 @@ def all_replicas_down(page: Page, cluster: Cluster) -> None:
 
 
 SCENARIOS: list[Callable[[Page, Cluster], None]] = [
-    keys_only, key_browser, hostile_keys, value_on_request, key_activity, doctor_without_responses, doctor_findings,
-    reverse_proxy, dead_data_node, many_collections, frozen_replicas, no_quorum, failing_backup, all_replicas_down,
+    keys_only, no_backup, key_browser, hostile_keys, value_on_request, value_types, key_activity,
+    doctor_without_responses,
+    doctor_findings, reverse_proxy, dead_data_node, milvus_nodes, unchecked_files, many_collections, doctor_frozen,
+    frozen_replicas, no_quorum, failing_backup, all_replicas_down,
 ]
 
 

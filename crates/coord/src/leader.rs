@@ -16,6 +16,7 @@ pub use move_monitor::MoveMonitor;
 pub use node_shortage::{ShortageMonitor, advice};
 pub(crate) use nodes::NodeInfos;
 pub use nodes::NodeLease;
+pub use object_findings::FileCheck;
 pub use order_failures::{NodeOrder, OrderFailures};
 pub use scan_schedule::{ScanKind, ScanSchedule};
 pub use scope::Scope;

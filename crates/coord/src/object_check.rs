@@ -6,7 +6,8 @@ mod file;
 use std::collections::BTreeMap;
 
 use quorate_admin::alarm::Alarm;
-use quorate_meta::{RejectReason, SegmentId};
+use quorate_meta::model::IndexFiles;
+use quorate_meta::{RejectReason, SegmentId, State};
 use quorate_objects::LogPath;
 use quorate_rpc::proto::quorate::admin::{
     CheckObjectsRequest, CheckObjectsResponse, CollectionBytes, DamagedSegment,
@@ -14,7 +15,7 @@ use quorate_rpc::proto::quorate::admin::{
 
 use crate::coordinator::Coordinator;
 use crate::error::{ApiError, Result};
-use crate::leader::Scope;
+use crate::leader::{FileCheck, Scope};
 use crate::wire::path_of;
 
 pub(crate) use file::{ExpectedFile, ExpectedSize, FileState, PARALLEL, examine_files};
@@ -49,7 +50,14 @@ impl Coordinator {
         if page.segments == ids.len() as u64 && ids.len() < PAGE_SEGMENTS {
             page.next = 0;
         }
+        let findings = &scope.object_findings;
+        findings.add_page(request.after_segment_id, page.next, self.node.clocks_ms());
         Ok(page)
+    }
+
+    /// The last complete check of the files that this replica has run since it became the leader.
+    pub fn last_file_check(&self) -> Option<FileCheck> {
+        self.scope().ok()?.object_findings.last_check()
     }
 
     /// Checks all segments. `pace` is awaited after each page, with its number of files.
@@ -136,7 +144,13 @@ impl Coordinator {
                 rows: segment.rows,
                 ..Default::default()
             };
-            page.damaged.extend(with_problems(damage, files));
+            let of_files =
+                files.filter_map(|(file, it)| Some((file.index.clone(), it.problem(&file.path)?)));
+            let of_indexes = built_indexes(&state, id).filter_map(|(name, built)| {
+                Some((Some(name.clone()), shortfall(name, built, &states)?))
+            });
+            page.damaged
+                .extend(with_problems(damage, of_files.chain(of_indexes)));
         }
         page.collections = collections.into_values().collect();
         scope.object_findings.replace(&checked, &page.damaged);
@@ -183,15 +197,7 @@ impl Coordinator {
             })
         });
         let mut files: Vec<ExpectedFile> = logs.collect();
-        for build in state.builds_of(id) {
-            let index = state
-                .index(build.index_id)
-                .filter(|row| row.dropped_at == 0);
-            let (Some(index), Some(built)) =
-                (index.and_then(|row| row.index.as_ref()), build.files())
-            else {
-                continue;
-            };
+        for (name, built) in built_indexes(&state, id) {
             // A build records only the total size of its files. Quorate's data nodes write a single file.
             let bytes = match built.paths.len() {
                 1 if !is_milvus => built.serialized_bytes.max(1),
@@ -200,12 +206,41 @@ impl Coordinator {
             let expected = |path: &String| ExpectedFile {
                 path: below_root(path).to_owned(),
                 size: ExpectedSize::AtLeast(bytes),
-                index: Some(index.name.clone()),
+                index: Some(name.clone()),
             };
             files.extend(built.paths.iter().map(expected));
         }
         Ok(files)
     }
+}
+
+/// The names and files of a segment's finished index builds, without dropped indexes.
+fn built_indexes(state: &State, id: SegmentId) -> impl Iterator<Item = (&String, &IndexFiles)> {
+    state.builds_of(id).filter_map(|build| {
+        let row = state
+            .index(build.index_id)
+            .filter(|row| row.dropped_at == 0)?;
+        Some((&row.index.as_ref()?.name, build.files()?))
+    })
+}
+
+/// The problem with an index whose files are together smaller than its build recorded.
+fn shortfall(
+    name: &str,
+    built: &IndexFiles,
+    states: &BTreeMap<String, FileState>,
+) -> Option<String> {
+    let (directory, _) = below_root(built.paths.first()?).rsplit_once('/')?;
+    let sizes = built
+        .paths
+        .iter()
+        .map(|path| states.get(below_root(path)).map(|it| it.bytes()));
+    let (found, expected) = (sizes.sum::<Option<u64>>()?, built.serialized_bytes);
+    (found < expected).then(|| {
+        format!(
+            "index {name} is truncated: its files in {directory} have {found} of {expected} bytes"
+        )
+    })
 }
 
 /// Strips the store's root prefix, which data nodes include in the paths of index files.
@@ -214,22 +249,19 @@ fn below_root(path: &str) -> &str {
     &path[root..]
 }
 
-/// Adds the problems of `files` to `segment`. Returns `None` if there are none.
-fn with_problems<'a>(
+/// Adds problems to `segment`; `None` if there are none. Each has the name of its index, unless it is about a binlog.
+fn with_problems(
     mut segment: DamagedSegment,
-    files: impl Iterator<Item = (&'a ExpectedFile, FileState)>,
+    problems: impl Iterator<Item = (Option<String>, String)>,
 ) -> Option<DamagedSegment> {
-    for (file, state) in files {
-        let Some(problem) = state.problem(&file.path) else {
-            continue;
-        };
+    for (index, problem) in problems {
         if segment.problem.is_empty() {
             segment.problem = problem;
         }
-        match &file.index {
+        match index {
             None => segment.binlogs += 1,
-            Some(index) if segment.indexes.contains(index) => {}
-            Some(index) => segment.indexes.push(index.clone()),
+            Some(index) if segment.indexes.contains(&index) => {}
+            Some(index) => segment.indexes.push(index),
         }
     }
     (!segment.problem.is_empty()).then_some(segment)

@@ -5,6 +5,7 @@
 //! access control applies.
 
 pub(crate) mod cors;
+mod rules;
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::io::Write;
@@ -21,9 +22,11 @@ const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; i
 const PAGE: &str = "/";
 /// The lookup key of the page that `quorate console` serves. It cannot be requested directly.
 const PAGE_OF_COMMAND: &str = "";
+/// Loaded only when the user follows a link to a rule.
+const RULES: &str = "/console-rules.html";
 const HTML: &str = include_str!("console/page.html");
 /// The script's modules. Each comes after the modules that it uses while loading.
-const MODULES: [&str; 17] = [
+const MODULES: [&str; 18] = [
     include_str!("console/dom.js"),
     include_str!("console/format.js"),
     include_str!("console/api.js"),
@@ -32,6 +35,7 @@ const MODULES: [&str; 17] = [
     include_str!("console/feeds.js"),
     include_str!("console/pictures.js"),
     include_str!("console/actions.js"),
+    include_str!("console/nodes.js"),
     include_str!("console/health.js"),
     include_str!("console/data.js"),
     include_str!("console/segment.js"),
@@ -52,12 +56,13 @@ pub enum Sender {
     Command,
 }
 
-static FILES: LazyLock<[ConsoleFile; 4]> = LazyLock::new(|| {
+static FILES: LazyLock<[ConsoleFile; 5]> = LazyLock::new(|| {
     let through = "<html lang=\"en\" data-through=\"command\">";
     let of_command = HTML.replacen("<html lang=\"en\">", through, 1);
     [
         ConsoleFile::new(PAGE, "text/html; charset=utf-8", HTML),
         ConsoleFile::new(PAGE_OF_COMMAND, "text/html; charset=utf-8", &of_command),
+        ConsoleFile::new(RULES, "text/html; charset=utf-8", &rules::page()),
         ConsoleFile::new(
             "/console.css",
             "text/css; charset=utf-8",

@@ -8,6 +8,7 @@
 pub(crate) mod backup;
 mod data;
 mod disk_space;
+mod disturbances;
 pub(crate) mod doctor;
 pub(crate) mod history;
 mod level;
@@ -37,6 +38,7 @@ use crate::membership::Membership;
 use crate::metrics::requests::RequestMetrics;
 use crate::replica::Replica;
 use crate::replica::host::Host;
+use disturbances::DisturbanceLog;
 use doctor::milvus::MilvusExamination;
 use history::History;
 use space::Reclaimed;
@@ -53,6 +55,7 @@ pub(crate) struct Monitor {
     pub(crate) membership: Arc<Membership>,
     pub(crate) requests: Arc<RequestMetrics>,
     pub(crate) history: History,
+    pub(crate) disturbances: DisturbanceLog,
     pub(crate) milvus_examination: Arc<MilvusExamination>,
     /// Locked while the state's tables are rewritten.
     reclaimed: Mutex<Reclaimed>,
@@ -67,6 +70,7 @@ impl Monitor {
             membership,
             requests: Arc::default(),
             history: History::default(),
+            disturbances: DisturbanceLog::default(),
             milvus_examination: Arc::default(),
             reclaimed: Mutex::default(),
             verifying: Mutex::default(),

@@ -1,8 +1,10 @@
 //! `quorate doctor` as an operator runs it. `tests/milvus` runs it against Milvus itself.
 
+use std::time::Duration;
+
 use quorate_rpc::proto::quorate::admin::ListReplicasRequest;
 use quorate_rpc::proto::quorate::admin::admin_client::AdminClient;
-use quorate_tests::cluster::{Cluster, Options, curl, run, until};
+use quorate_tests::cluster::{Cluster, Options, Signal, curl, run, until};
 use serde_json::{Value, json};
 use tokio::io::AsyncWriteExt;
 
@@ -32,12 +34,19 @@ async fn it_finds_a_lost_file_a_dead_replica_and_a_lost_quorum() {
     let (code, report) = doctor(&cluster, &[]).await;
     assert_eq!((code, &report["ok"]), (Some(0), &json!(true)), "{report}");
     assert_eq!(report["cluster"]["storage"][0]["name"], "docs");
-    assert!(
-        report["cluster"]["not_checked"][0]
-            .as_str()
-            .unwrap()
-            .contains("backup")
-    );
+    assert_eq!(checks(&report["cluster"]), ["no-backup"]);
+    let snapshot = cluster.folder().join("saved").display().to_string();
+    cluster.json(&["snapshot", "save", &snapshot]).await;
+    let output = cluster.cli(&["doctor", "--no-files"]).await;
+    let text = String::from_utf8(output.stdout).unwrap();
+    for expected in [
+        "not checked: the backup",
+        "not checked: files in the object store: the last check, at ",
+        "found none missing",
+        "no problems found in what was checked; ",
+    ] {
+        assert!(text.contains(expected), "{expected}: {text}");
+    }
 
     let followers = [1, 2].map(async |step| (cluster.leader().await + step) % 3);
     let followers = futures::future::join_all(followers).await;
@@ -61,12 +70,74 @@ async fn it_finds_a_lost_file_a_dead_replica_and_a_lost_quorum() {
     )
     .await;
     assert_eq!(report["cluster"]["serving"], false);
+    assert_eq!(
+        (&report["ok"], &report["incomplete"]),
+        (&json!(false), &json!(true))
+    );
     assert!(
         report["not_checked"][0]
             .as_str()
             .unwrap()
             .contains("no leader")
     );
+}
+
+/// Waits for a finding about the cluster, and returns it as JSON text.
+async fn finding(cluster: &Cluster, check: &str) -> String {
+    until(check, async || {
+        let (code, report) = doctor(cluster, &[]).await;
+        let mut all = report["cluster"]["findings"].as_array()?.iter();
+        let found = all.find(|it| it["check"] == check)?;
+        (code == Some(4)).then(|| found.to_string())
+    })
+    .await
+}
+
+#[tokio::test]
+async fn crashes_are_frequent_elections_and_transfers_are_not() {
+    let mut cluster = Cluster::start(Options::new(3, 0).patient()).await;
+    for _ in 0..4 {
+        until("leadership is transferred", async || {
+            let output = cluster.cli(&["leader", "transfer"]).await;
+            output.status.success().then_some(())
+        })
+        .await;
+    }
+    assert_eq!(
+        checks(&doctor(&cluster, &[]).await.1["cluster"]),
+        ["no-backup"]
+    );
+    for _ in 0..4 {
+        let leader = cluster.leader().await;
+        cluster.kill_replica(leader).await;
+        cluster.leader().await;
+        cluster.start_replica(leader);
+        cluster.catches_up(leader).await;
+    }
+    let found = finding(&cluster, "frequent-elections").await;
+    assert!(
+        found.contains("likely cause: replicas that stopped"),
+        "{found}"
+    );
+    assert!(!found.contains("transferred"), "{found}");
+}
+
+#[tokio::test]
+async fn an_outage_names_the_replicas_that_did_not_run() {
+    let mut cluster = Cluster::start(Options::new(3, 0)).await;
+    let leader = cluster.leader().await;
+    let mut signal = |signal| {
+        for step in [1, 2] {
+            cluster.replica((leader + step) % 3).signal(signal).unwrap();
+        }
+    };
+    signal(Signal::SIGSTOP);
+    // An outage is a period of at least 3 s.
+    tokio::time::sleep(Duration::from_secs(7)).await;
+    signal(Signal::SIGCONT);
+    let found = finding(&cluster, "recent-outages").await;
+    assert!(found.contains("likely cause: CPU starvation"), "{found}");
+    assert!(found.contains("did not run for"), "{found}");
 }
 
 #[tokio::test]
@@ -95,7 +166,7 @@ async fn a_setting_that_differs_is_named_with_its_replica() {
     let (code, report) = doctor(&cluster, &[]).await;
     assert_eq!(
         (code, checks(&report["cluster"])),
-        (Some(4), vec!["settings-differ"])
+        (Some(4), vec!["settings-differ", "no-backup"])
     );
     let example = report["cluster"]["findings"][0]["examples"][0]
         .as_str()
@@ -121,9 +192,8 @@ async fn the_cluster_the_console_its_etcd_port_and_a_snapshot_give_one_report() 
             .await
             .unwrap();
     }
-    user.put_bytes("m/meta/querycoord-collection-loadinfo/7", 0)
-        .await
-        .unwrap();
+    // The value has only the collection's ID.
+    crate::keys::put(&user, b"m/meta/querycoord-collection-loadinfo/7", &[8, 7]).await;
     let (code, own) = doctor(&cluster, &[]).await;
     assert_eq!(
         (code, checks(&own["milvus"][0])),

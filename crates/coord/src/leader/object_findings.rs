@@ -11,8 +11,20 @@ use quorate_rpc::proto::quorate::admin::DamagedSegment;
 /// The maximum number of affected segments that the leader tracks.
 const DAMAGED_MAX: usize = 10_000;
 
+/// The result of checking the files of all segments.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct FileCheck {
+    /// When the check ended, in milliseconds since the Unix epoch.
+    pub at_ms: u64,
+    /// The number of segments with missing or truncated files.
+    pub damaged: usize,
+}
+
 #[derive(Debug, Default)]
 pub(crate) struct ObjectFindings {
+    /// The pages that were checked since the last complete check cover all segments up to this ID.
+    covered: Mutex<i64>,
+    last_check: Mutex<Option<FileCheck>>,
     damaged: Mutex<BTreeMap<SegmentId, DamagedSegment>>,
     /// Every segment was checked, and all findings fit into `damaged`.
     is_complete: AtomicBool,
@@ -83,6 +95,27 @@ impl ObjectFindings {
                 false => self.is_complete.store(false, Ordering::Relaxed),
             }
         }
+    }
+
+    /// Records a page of a check, whoever requested it. `next` is 0 for the last page.
+    pub fn add_page(&self, after: i64, next: i64, now_ms: u64) {
+        let mut covered = self.covered.lock();
+        if after > *covered {
+            return;
+        }
+        *covered = next.max(*covered);
+        if next == 0 {
+            *covered = 0;
+            *self.last_check.lock() = Some(FileCheck {
+                at_ms: now_ms,
+                damaged: self.damaged.lock().len(),
+            });
+        }
+    }
+
+    /// The last check that covered all segments.
+    pub fn last_check(&self) -> Option<FileCheck> {
+        *self.last_check.lock()
     }
 
     /// Records that every segment has been checked.

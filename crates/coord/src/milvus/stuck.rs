@@ -136,7 +136,7 @@ impl Monitor {
             .nodes()
             .any(|node| node.takes_channels());
         let cause = match (has_nodes, self.missing_statslog(coordinator, &name).await) {
-            (false, _) => "no data node is running; start one".to_owned(),
+            (false, _) => "no data node is running; start Milvus's datanode role".to_owned(),
             (true, Some(path)) => format!(
                 "the statslog {path} is missing from the object store; restore that file, or drop the collection in Milvus"
             ),
@@ -206,7 +206,7 @@ impl Monitor {
             return not_built(
                 &state,
                 waiting?,
-                "no index node is accepting builds; start one",
+                "no index node is accepting builds; start Milvus's indexnode role",
             );
         }
         let retried = scope

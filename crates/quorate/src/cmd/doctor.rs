@@ -1,10 +1,8 @@
 //! `quorate doctor`: checks the cluster, and the metadata of each Milvus deployment in it, in an etcd cluster or in a snapshot.
 
-mod source;
+mod leader;
 mod text;
 
-use std::io;
-use std::path::PathBuf;
 use std::sync::Arc;
 
 use quorate_coord::ApiError;
@@ -18,11 +16,12 @@ use quorate_rpc::proto::quorate::doctor::doctor_client::DoctorClient;
 use quorate_rpc::proto::quorate::doctor::{
     CollectionStorage, ExamineRequest, Finding, MilvusReport,
 };
+use quorate_server::{NO_BACKUP_CHECK, UNCHECKED_FILES};
 use serde::Serialize;
 use tonic::Code;
 
-use super::etcd_file::EtcdFile;
-use super::etcd_store::{EtcdAccess, EtcdStore};
+use super::etcd_store::EtcdStore;
+use super::source::Source;
 use super::{objects, status};
 use crate::answer::CommandOutput;
 use crate::context::Context;
@@ -30,12 +29,6 @@ use crate::error::{CliError, Exit};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
-    /// Check Milvus on this etcd cluster instead; no Quorate cluster is needed
-    #[arg(long, value_delimiter = ',', value_name = "HOST:PORT,…")]
-    from: Vec<String>,
-    /// Check Milvus in an etcd snapshot, or in `member/snap/db` of a stopped member, instead
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["from", "etcd_ca", "etcd_user"])]
-    from_file: Option<PathBuf>,
     /// Milvus's etcd.rootPath. Default: every deployment that is found
     #[arg(long, value_name = "PATH")]
     root_path: Option<String>,
@@ -45,23 +38,28 @@ pub(crate) struct Args {
     /// Skip the check of files, which sends about one request for each
     #[arg(long, conflicts_with = "object_store")]
     no_files: bool,
-    #[command(flatten)]
-    etcd: EtcdAccess,
+    #[command(flatten, next_help_heading = "Without a Quorate cluster")]
+    source: Source,
 }
 
 #[derive(Debug, Default, Serialize)]
 struct Report {
-    /// Nothing was found in what was checked.
+    /// No check failed, and nothing was found except possibly a missing backup.
     ok: bool,
+    /// A check failed, so the absence of findings proves nothing.
+    incomplete: bool,
     /// None with `--from` and `--from-file`.
     cluster: Option<ClusterReport>,
     milvus: Vec<MilvusReport>,
+    /// Apart from what the parts list themselves.
     not_checked: Vec<String>,
 }
 
 #[derive(Debug, Default, Serialize)]
 struct ClusterReport {
     serving: bool,
+    #[serde(skip)]
+    incomplete: bool,
     findings: Vec<Finding>,
     not_checked: Vec<String>,
     /// Of the collections whose DataCoord the cluster is.
@@ -78,32 +76,37 @@ impl Report {
 pub(crate) async fn run(context: &Context, args: Args) -> Result<CommandOutput, CliError> {
     let objects = args.object_store.as_deref().map(open_objects).transpose()?;
     let mut report = Report::default();
-    let source: Option<Box<dyn KeySource>> = if let Some(path) = args.from_file.clone() {
-        let name = path.display().to_string();
-        let opened = tokio::task::spawn_blocking(move || EtcdFile::open(&path)?.into_indexed());
-        let opened = opened.await.map_err(io::Error::other).flatten();
-        Some(Box::new(
-            opened.map_err(|error| CliError::from(error).context(name))?,
-        ))
-    } else if !args.from.is_empty() {
-        Some(Box::new(args.etcd.connect(&args.from, context.timeout())?))
-    } else {
-        let (cluster, store) = examine_cluster(context, &args).await?;
-        report.cluster = Some(cluster);
-        store.map(|store| Box::new(store) as Box<dyn KeySource>)
+    let opened = args.source.open(context).await?;
+    let own;
+    let source = match &opened {
+        Some(opened) => Some(opened.ranges()),
+        None => {
+            let cluster;
+            (cluster, own) = examine_cluster(context, &args).await?;
+            report.cluster = Some(cluster);
+            own.as_ref().map(|store| store as &dyn KeySource)
+        }
     };
     match source {
-        Some(source) => examine_milvus(&*source, &args, objects, &mut report).await?,
+        Some(source) => examine_milvus(context, source, &args, objects, &mut report).await?,
         None => report
             .not_checked
             .push("Milvus's metadata: the cluster has no leader".to_owned()),
     }
-    let problems = report.findings().count();
-    report.ok = problems == 0;
+    if report.cluster.is_none() {
+        let text =
+            "the store itself (members, disks, alarms, backup): only Milvus's metadata is read";
+        report.not_checked.push(text.to_owned());
+    }
     let is_serving = report.cluster.as_ref().is_none_or(|it| it.serving);
+    report.incomplete = !is_serving || report.cluster.as_ref().is_some_and(|it| it.incomplete);
+    // A backup may be made in ways that the cluster cannot see, so its absence must not fail a script.
+    let is_well = report.findings().all(|it| it.check == NO_BACKUP_CHECK);
+    report.ok = is_well && !report.incomplete;
     let output = CommandOutput::new(&report, text::of(&report))?;
     Ok(output
-        .exit_unless(report.ok, Exit::Attention)
+        .exit_unless(!report.incomplete, Exit::Failed)
+        .exit_unless(is_well, Exit::Attention)
         .exit_unless(is_serving, Exit::Unavailable))
 }
 
@@ -131,8 +134,12 @@ async fn examine_cluster(
     });
     let mut report = ClusterReport::default();
     match examined.await {
-        Ok(found) => (report.findings, report.not_checked) = (found.findings, found.not_checked),
+        Ok(found) => {
+            (report.findings, report.not_checked) = (found.findings, found.not_checked);
+            report.incomplete = found.is_incomplete;
+        }
         Err(error) if error.refusal() == Some(Code::Unimplemented) => {
+            report.incomplete = true;
             report.not_checked.push(
                 "the replicas: the leader runs an earlier release; use `quorate status`".to_owned(),
             );
@@ -154,27 +161,8 @@ async fn examine_cluster(
         return Ok((report, None));
     };
     report.serving = true;
-    match (leader.segments, &leader.object_store) {
-        (0, _) => {}
-        (_, None) => report
-            .not_checked
-            .push("files: quorate.objectStore.url is not set".to_owned()),
-        _ if args.no_files => report
-            .not_checked
-            .push("files: --no-files was given".to_owned()),
-        _ => match objects::report(context).await {
-            Ok(files) => {
-                let (finding, storage) = files.into_findings();
-                report
-                    .findings
-                    .retain(|it| it.check != "alarm-files-missing");
-                report.findings.splice(0..0, finding);
-                report.storage = storage;
-            }
-            Err(error) => {
-                return Err(error.context("cannot check the files (--no-files skips them)"));
-            }
-        },
+    if leader.segments > 0 {
+        examine_files(context, args, leader.object_store.is_some(), &mut report).await?;
     }
     // Followers first, to spare the leader.
     let mut ready: Vec<_> = responding
@@ -192,7 +180,44 @@ async fn examine_cluster(
     Ok((report, Some(store)))
 }
 
+/// Checks the files of the cluster's own segments, and replaces what the leader has reported about them.
+async fn examine_files(
+    context: &Context,
+    args: &Args,
+    has_object_store: bool,
+    report: &mut ClusterReport,
+) -> Result<(), CliError> {
+    let last_check = report
+        .not_checked
+        .extract_if(.., |it| it.starts_with(UNCHECKED_FILES))
+        .last();
+    if !has_object_store {
+        report
+            .not_checked
+            .push("files: quorate.objectStore.url is not set".to_owned());
+    } else if args.no_files {
+        report
+            .not_checked
+            .push(last_check.unwrap_or_else(|| "files: --no-files was given".to_owned()));
+    } else {
+        let files = objects::report(context).await;
+        let files = files
+            .map_err(|error| error.context("cannot check the files (--no-files skips them)"))?;
+        let (finding, storage) = files.into_findings();
+        report
+            .findings
+            .retain(|it| it.check != "alarm-files-missing");
+        report.findings.splice(0..0, finding);
+        report.storage = storage;
+        report
+            .not_checked
+            .push("the contents of files: only their presence and size are checked".to_owned());
+    }
+    Ok(())
+}
+
 async fn examine_milvus(
+    context: &Context,
     source: &dyn KeySource,
     args: &Args,
     objects: Option<Arc<dyn Objects>>,
@@ -226,11 +251,13 @@ async fn examine_milvus(
             source,
             root_path,
             objects: objects.clone(),
-            is_live: args.from_file.is_none(),
+            is_live: !args.source.is_file(),
         };
-        report
-            .milvus
-            .push(examine(&patient).await.map_err(failure)?);
+        let mut examined = examine(&patient).await.map_err(failure)?;
+        if examined.has_quorate_datacoord && report.cluster.is_some() {
+            examined = leader::report(context, examined).await?;
+        }
+        report.milvus.push(examined);
     }
     Ok(())
 }

@@ -206,7 +206,7 @@ async fn list(
             segment.state.clone(),
             level(segment),
             segment.rows.to_string(),
-            segment.max_rows.to_string(),
+            row_limit(segment).map_or_else(|| "-".to_owned(), |rows| rows.to_string()),
             bytes(segment.size_bytes),
             segment.files.to_string(),
             sealed_by(segment),
@@ -306,6 +306,11 @@ fn logs_of(kind: &'static str, fields: &[FieldBinlog]) -> Vec<LogView> {
         .collect()
 }
 
+/// The segment's row limit, if it has one. With Milvus, the limit is 2³² - 1 or more, and only the size counts.
+fn row_limit(view: &SegmentView) -> Option<i64> {
+    Some(view.max_rows).filter(|rows| (1..i64::from(u32::MAX)).contains(rows))
+}
+
 fn level(view: &SegmentView) -> String {
     match view.sorted {
         true => format!("{}, sorted", view.level),
@@ -330,7 +335,10 @@ fn text_of(view: &SegmentView) -> String {
         ("level", level(view)),
         (
             "rows",
-            format!("{} of at most {}", view.rows, view.max_rows),
+            match row_limit(view) {
+                Some(limit) => format!("{} of at most {limit}", view.rows),
+                None => view.rows.to_string(),
+            },
         ),
         ("size", bytes(view.size_bytes)),
         ("sealed by", sealed_by(view)),

@@ -15,6 +15,7 @@ const ORDERS = {
   segments: ['#segments', (a, b) => b.segments - a.segments],
   made: ['created', (a, b) => b.id - a.id],
 };
+const SEGMENTS_NOTE = 'without dropped and L0 segments';
 const STATES = ['growing', 'sealed', 'flushing', 'flushed', 'dropped'];
 
 const SIZES = [
@@ -44,7 +45,7 @@ function totals({ all, is_cut: isCut }) {
     { label: 'Collections', value: `${count(all.length)}${isCut ? '+' : ''}` },
     { label: 'Rows', value: count(total('rows')), note },
     { label: 'Size', value: size(total('bytes')), note },
-    { label: 'Segments', value: count(total('segments')), note },
+    { label: 'Segments', value: count(total('segments')), note: note || SEGMENTS_NOTE },
   ]);
 }
 
@@ -177,7 +178,7 @@ export const segments = (list, none) =>
     list.map(({ info, ...segment }) => ({
       key: info.id,
       cells: [
-        el('a', { href: to('segment', info.id) }, info.id),
+        el('a', { href: to('segment', info.id), class: 'whole' }, info.id),
         el('span', { class: 'whole' }, segment.state),
         count(info.num_of_rows),
         size(segment.size_bytes),
@@ -320,7 +321,7 @@ function details({ collection, found, more }, indexes, query) {
     tiles([
       { label: 'Rows', value: count(collection.rows) },
       { label: 'Size', value: collection.bytes === undefined ? null : size(collection.bytes) },
-      { label: 'Segments', value: count(collection.segments) },
+      { label: 'Segments', value: count(collection.segments), note: SEGMENTS_NOTE },
       { label: 'Partitions', value: count(collection.partitions.length) },
       { label: 'Channels', value: count(collection.channels.length) },
     ]),

@@ -25,7 +25,8 @@ const isChecking = milvus =>
 function clusterDoubt({ examined, replicas }) {
   if (examined.error) return why(examined.error);
   if (!isCurrent(examined) || !isCurrent(replicas)) return 'Waiting for a response.';
-  return link.stale === null ? undefined : 'There is no leader, so the response may be outdated.';
+  if (link.stale !== null) return 'There is no leader, so the response may be outdated.';
+  return examined.value.is_incomplete ? 'A check failed.' : undefined;
 }
 
 /** Why the findings about Milvus cannot be trusted; undefined if they are current. */
@@ -68,16 +69,6 @@ function diagnosis(got) {
   return { level: overall.level === 'ok' ? 'ok' : 'dim', text: 'No problems found', lines };
 }
 
-/** A message of the server, which puts commands in backticks. */
-const withCommands = text => text.split('`').map((piece, i) => (i % 2 ? el('code', null, piece) : piece));
-
-const bullets = items =>
-  el(
-    'ul',
-    null,
-    items.map(item => el('li', null, item)),
-  );
-
 function findingCard(finding) {
   const { check, severity, problem, advice, examples } = finding;
   const [rest, unlisted] = [examples.slice(EXAMPLES_SHOWN), finding.count - examples.length];
@@ -87,7 +78,7 @@ function findingCard(finding) {
     el(
       'div',
       { class: 'heading' },
-      el('h3', null, badge(levelOf(finding), severity), ' ', problem.charAt(0).toUpperCase() + problem.slice(1)),
+      el('h3', null, badge(levelOf(finding), severity), ' ', capitalized(problem)),
       dimmed(el('code', null, check), ` × ${count(finding.count)}`),
     ),
     bullets(examples.slice(0, EXAMPLES_SHOWN)),
@@ -101,10 +92,6 @@ function findingCard(finding) {
     el('p', null, el('b', null, 'What to do: '), withCommands(advice), '.'),
   );
 }
-
-const notChecked = items =>
-  items.length > 0 &&
-  el('div', { class: 'empty skipped' }, el('b', null, 'Not checked'), bullets(items.map(withCommands)));
 
 const findingList = ({ findings, not_checked: skipped }, doubt) => [
   doubt

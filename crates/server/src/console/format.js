@@ -69,3 +69,5 @@ export function moment(ms) {
 }
 
 export const many = (number, one, more = `${one}s`) => `${count(number)} ${Number(number) === 1 ? one : more}`;
+
+export const capitalized = text => text.charAt(0).toUpperCase() + text.slice(1);

@@ -2,8 +2,8 @@
 import { ask } from './dialog.js';
 import { change } from './api.js';
 import { el } from './dom.js';
-import { count, many, moment, msOf, relative, seconds, size, span, zoned } from './format.js';
-import { badge, button, changed, menu, part, table, tiles, why } from './parts.js';
+import { capitalized, count, many, moment, msOf, relative, seconds, size, span, zoned } from './format.js';
+import { badge, button, changed, hostPort, menu, notChecked, part, table, tiles, why } from './parts.js';
 import { chart, lanes } from './pictures.js';
 import { events, feed, isCurrent, peek, steady, whole } from './feeds.js';
 
@@ -12,8 +12,6 @@ const HOURS = [1, 6, 24];
 const HOUR_MS = 3_600_000;
 /** An expiry within this time is part of the verdict. */
 const URGENT_MS = 7 * 24 * HOUR_MS;
-/** How long a lost data node is listed: the default of `quorate.node.missedFor`. */
-const LOST_MS = 6 * HOUR_MS;
 /** Most problems of one kind that the verdict names. */
 const PROBLEMS_MAX = 5;
 
@@ -41,6 +39,7 @@ export function vitals() {
     status,
     nodeEvents,
     out: steady(feed('running-out', {}, 30)),
+    risks: steady(feed('risks', {}, 30)),
     firstKey: FIRST_KEY,
     ...(!isEmpty && { nodes: steady(whole('nodes', 'nodes', {}, 10)) }),
     ...(isEmpty && { dropped: feed('dropped', {}, 60) }),
@@ -54,45 +53,10 @@ export function usesData({ status, nodeEvents, dropped }) {
   return hasData(status.value) || dropped?.value?.dropped.length > 0 || !!nodeEvents.value?.list.some(isRecentLoss);
 }
 
-const isRecentLoss = event => event.event === 'node-lost' && Date.now() - msOf(event.at) < LOST_MS;
-
-/** Data nodes that were lost and neither replaced nor drained. No route lists them, so this replays rule 5.13. */
-export function lostNodes({ nodeEvents, actions, nodes }) {
-  if (actions && !actions.value && !actions.error) return [];
-  const all = [...(nodeEvents.value?.list ?? []), ...(actions?.value?.list ?? [])].sort((a, b) => a.number - b.number);
-  let lost = [];
-  for (const event of all) {
-    const id = String(event.id);
-    // An action's id is its number in the audit trail. Only its text names the node.
-    const drained = event.outcome === 'done' && /^DrainNode data node (\d+)/.exec(event.text)?.[1];
-    const removed = event.event === 'node-left' ? id : drained;
-    lost = lost.filter(node => node.id !== removed);
-    if (isRecentLoss(event)) lost.push({ id, address: event.name, lostAt: msOf(event.at) });
-    if (event.event === 'node-came') {
-      const replaced = lost.find(node => node.id === id || node.address === event.name) ?? lost[0];
-      lost = lost.filter(node => node !== replaced);
-    }
-  }
-  return lost.filter(({ id }) => !nodes?.value?.all.some(node => String(node.id) === id));
-}
-
 const capped = lines =>
   lines.length > PROBLEMS_MAX
     ? [...lines.slice(0, PROBLEMS_MAX), `… and ${count(lines.length - PROBLEMS_MAX)} more.`]
     : lines;
-
-const lacksNodes = ({ status, nodes }) => Number(status.value?.channels) > 0 && nodes?.value?.all.length === 0;
-
-const nodeProblems = got => [
-  ...(lacksNodes(got) ? ['No data node is running, so inserts fail. Start one with quorate datanode.'] : []),
-  ...lostNodes(got).map(
-    ({ id, address, lostAt }) =>
-      `Data node ${id} at ${address} was lost at ${zoned(lostAt, true)}. Restart it, or drain it if it will not return.`,
-  ),
-  ...(got.nodes?.value?.all ?? [])
-    .filter(node => node.problem || node.slow)
-    .map(node => `Data node ${node.id} at ${node.address}: ${node.problem || `slow: ${node.slow}`}`),
-];
 
 const isUrgent = ({ kind, at_ms: at }) => kind === 'backup' || Number(at) - Date.now() < URGENT_MS;
 
@@ -108,15 +72,24 @@ function expiries({ out, status }) {
   ];
 }
 
+const isNoBackup = finding => finding.check === 'no-backup';
+/** The doctor's findings that the verdict includes. */
+const risksOf = ({ risks }) => risks?.value?.findings ?? [];
+const isInstability = finding => ['frequent-elections', 'recent-outages'].includes(finding.check);
+
 const CHECKS = {
   status: 'backup status',
   nodes: 'data nodes',
   nodeEvents: 'lost data nodes',
   actions: 'drained data nodes',
   out: 'certificates, tokens, disks and snapshots',
+  risks: 'elections, outages and whether there is a backup',
 };
 
-/** The state of the cluster: a level (`ok`, `warn`, `bad`, `dim`), a title and details. It is never based on old data. */
+/**
+ * The state of the cluster: a level (`ok`, `warn`, `bad`, `dim`), a title and details. It is never based on old data.
+ * A long title also has a short `label`, for the header.
+ */
 export function verdict(got) {
   const { replicas } = got;
   if (!replicas.value && !replicas.error) return { level: 'dim', text: 'Checking …', lines: [] };
@@ -124,6 +97,7 @@ export function verdict(got) {
     return {
       level: 'dim',
       isUnknown: true,
+      label: 'Unknown',
       text: replicas.at ? `Unknown since ${zoned(replicas.at, true)}` : 'Unknown',
       lines: [
         replicas.error
@@ -138,12 +112,15 @@ export function verdict(got) {
   const unchecked = missing
     .filter(name => got[name].error || got[name].value)
     .map(name => `Not checked: ${CHECKS[name]}. ${got[name].error ? why(got[name].error) : 'Waiting for a response.'}`);
-  const [failing, expiring] = [capped(nodeProblems(got)), capped(expiries(got))];
-  const lines = [...quorum.lines.slice(0, -1), ...failing, ...expiring, ...unchecked, quorum.lines.at(-1)];
+  if (got.risks?.value?.is_incomplete) unchecked.push(...got.risks.value.not_checked.map(it => `Not checked: ${it}.`));
+  const [failing, expiring, risks] = [capped(nodeProblems(got)), capped(expiries(got)), risksOf(got)];
+  const risky = risks.map(({ problem }) => `${capitalized(problem)}. The Doctor page says what to do.`);
+  const lines = [...quorum.lines.slice(0, -1), ...failing, ...risky, ...expiring, ...unchecked, quorum.lines.at(-1)];
   if (quorum.level === 'warn' || failing.length > 0) return { level: 'warn', text: 'Degraded', lines };
-  if (expiring.length > 0) return { level: 'warn', text: 'Needs attention', lines };
-  if (missing.length > 0) return { level: 'dim', text: unchecked.length > 0 ? 'Partly unknown' : 'Checking …', lines };
-  return quorum;
+  if (risks.some(isInstability)) return { level: 'warn', text: 'Recently unstable', lines };
+  if (expiring.length > 0 || !risks.every(isNoBackup)) return { level: 'warn', text: 'Needs attention', lines };
+  if (unchecked.length > 0) return { level: 'dim', text: 'Partly unknown', lines };
+  return missing.length > 0 ? { level: 'dim', text: 'Checking …', lines } : { ...quorum, lines };
 }
 
 export const banner = ({ level, text, lines }) =>
@@ -176,12 +153,14 @@ function quorumVerdict(replicas) {
     return {
       level: 'bad',
       text: 'This replica is not in a cluster yet',
+      label: 'No cluster',
       lines: ['Form a cluster with quorate init, or add the replica to one with quorate member add.'],
     };
   if (!leads)
     return {
       level: 'bad',
       text: 'No leader: writes are rejected',
+      label: 'No leader',
       lines: [...lines, 'An election takes about a second. If no leader is elected, start the unreachable replicas.'],
     };
   if (spare < 0)
@@ -214,9 +193,9 @@ function listed(replicas, isFresh) {
     return {
       key: replica.node_id,
       cells: [
-        [nameOf(replica), el('br'), el('span', { class: 'dim' }, replica.client_address)],
+        [nameOf(replica), el('br'), hostPort(replica.client_address, 'dim')],
         isFresh ? roleOf(replica) : badge('dim', 'unknown'),
-        el('span', { class: 'whole' }, replica.etcd_address),
+        replica.etcd_address && hostPort(replica.etcd_address),
         isMeasured && many(replica.lag, 'entry', 'entries'),
         isMeasured && replica.disk_free_bytes > 0 && size(replica.disk_free_bytes),
         isMeasured && replica.memory_bytes > 0 && size(replica.memory_bytes),
@@ -245,19 +224,6 @@ function listed(replicas, isFresh) {
   );
 }
 
-/** The tile that counts data nodes. */
-export function nodeTile(got) {
-  if (!got.nodes || !isCurrent(got.nodes) || !isCurrent(got.replicas)) return { label: 'Data nodes' };
-  const [{ all }, lost] = [got.nodes.value, lostNodes(got).length];
-  const working = all.filter(node => !node.problem).length;
-  return {
-    label: 'Data nodes',
-    value: `${count(working)} of ${count(all.length + lost)}`,
-    note: lost > 0 ? `${count(lost)} lost` : 'working',
-    level: (working === 0 || working < all.length + lost) && 'warn',
-  };
-}
-
 /** The tile that says when the backup was last restored as a test. */
 function verifiedTile(backup) {
   const at = Number(backup.verified_ms ?? 0);
@@ -268,6 +234,9 @@ function verifiedTile(backup) {
     level: backup.verification_problem && 'warn',
   };
 }
+
+const segmentCount = ({ segments: all, dropped_segments: dropped = 0 }) =>
+  many(all - dropped, 'segment') + (Number(dropped) > 0 ? `, ${count(dropped)} dropped` : '');
 
 /** The tiles of the Health page. A figure that is not current is left blank. */
 function summary(got) {
@@ -310,15 +279,16 @@ function summary(got) {
         value: store && size(store.bytes),
         note: store && `and ${size(store.history_bytes)} of history`,
       },
-    usesData(got) && nodeTile(got),
+    ...(usesData(got) ? nodeTiles(got) : []),
     usesData(got) && {
       label: 'Collections',
       value: status && count(status.collections),
-      note: status && many(status.segments, 'segment'),
+      note: status && segmentCount(status),
     },
     backup && { label: 'Backup lag', value: span(Number(backup.lag_ms)), level: backup.problem && 'warn' },
     backup && verifiedTile(backup),
     status?.origin?.drill && { label: 'Backup', value: 'none', note: 'this cluster is a drill' },
+    status && risksOf(got).some(isNoBackup) && { label: 'Backup', value: 'none', level: 'warn' },
   ]);
 }
 
@@ -326,7 +296,7 @@ function summary(got) {
 let leaderlessSince = null;
 
 /** Who led and who was away from `from` to `to`, by the events, the newest first. From `to` to `now` is unknown. */
-function stretches(told, replicas, from, to, now) {
+function stretches({ list: told, leaders }, replicas, from, to, now) {
   const lanesOf = new Map(replicas.map(replica => [String(replica.node_id), []]));
   const add = (id, kind, begin, end) => {
     if (end <= from) return;
@@ -334,14 +304,11 @@ function stretches(told, replicas, from, to, now) {
     if (!lanesOf.has(String(id))) lanesOf.set(String(id), []);
     lanesOf.get(String(id)).push({ kind, begin, end });
   };
-  let until = to;
-  let changes = 0;
-  for (const event of told.filter(event => event.event === 'leader-began')) {
-    add(event.id, 'led', msOf(event.at), until);
-    until = msOf(event.at);
-    if (until <= from) break;
-    changes += 1;
+  for (const it of leaders) {
+    const [begin, end] = [Number(it.from_ms), Math.min(Number(it.until_ms) || to, to)];
+    if (begin <= end) add(it.node_id, 'led', begin, end);
   }
+  const changes = told.filter(event => event.event === 'leader-began' && msOf(event.at) > from).length;
   const back = new Map();
   for (const event of told) {
     if (event.event === 'replica-returned') back.set(event.id, msOf(event.at));
@@ -371,12 +338,9 @@ function due(answer) {
       ],
     ],
   }));
-  return table(
-    'Expiry and capacity',
-    ['resource', 'details', 'due'],
-    rows,
-    'No disk, certificate, token or backup needs attention in the next 30 days.',
-  );
+  const none = 'Nothing that was checked expires or fills up in the next 30 days.';
+  const columns = ['resource', 'details', 'due'];
+  return [table('Expiry and capacity', columns, rows, none), notChecked(answer.not_checked ?? [])];
 }
 
 /** The series of a name as lines of a chart. */
@@ -440,12 +404,12 @@ export const health = {
       listed(replicas, isCurrent(got.replicas)),
     ),
     times('History', query),
-    part(got.told, ({ list, more }) => {
+    part(got.told, ({ list, more, leaders }) => {
       const now = Date.now();
       const to = isCurrent(got.replicas) ? now : (got.replicas.at ?? now);
       const first = more || list.length === 0 ? 0 : msOf(list.at(-1).at);
       const from = Math.max(now - hoursOf(query) * HOUR_MS, first);
-      const { rows, changes } = stretches(list, got.replicas.value?.replicas ?? [], from, to, now);
+      const { rows, changes } = stretches({ list, leaders }, got.replicas.value?.replicas ?? [], from, to, now);
       const words = changes === 0 ? 'no leader changes' : many(changes, 'leader change');
       return lanes('Leadership and outages', from, now, rows, words);
     }),

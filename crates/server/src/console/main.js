@@ -127,7 +127,7 @@ function identity(got) {
     who &&
       (who.held_by === 'roles off'
         ? el('span', { class: 'dim', key: 'user' }, 'Roles disabled')
-        : el('span', { key: 'user' }, el('b', null, who.name), el('span', { class: 'dim' }, ` ${who.role}`))),
+        : el('span', { key: 'user', title: who.name }, el('b', null, who.name), el('span', { class: 'dim' }, ` ${who.role}`))),
     hasToken() && !isHandedOn && el('button', { click: signOut, key: 'out' }, 'Sign out'),
   ];
 }
@@ -186,10 +186,10 @@ function draw() {
       el('a', { href: to(name, '', { hours }), 'aria-current': name === entry && 'page', key: name }, title),
     ),
   );
-  const { level, text } = verdict(got);
+  const { level, text, label: short = text } = verdict(got);
   drawnVerdict = text;
   // Doctor checks more than the verdict does, so "Healthy" could contradict it.
-  const label = entry === 'doctor' && level === 'ok' ? 'Replicas ready' : text;
+  const label = entry === 'doctor' && level === 'ok' ? 'Replicas ready' : short;
   fill(live, isAdmitted && !isRestricted() && el('a', { href: to(''), class: `badge ${level}` }, label));
   fill(session, identity(got));
   drawClocks(got);

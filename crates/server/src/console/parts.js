@@ -61,6 +61,29 @@ export const tiles = list =>
 /** A short state on a colored background. The level is `ok`, `warn`, `bad` or `dim`. */
 export const badge = (level, text) => el('span', { class: `badge ${level}` }, text);
 
+/** A `host:port`. A line may break between the parts of a host name, but not within an IP address or the port. */
+export const hostPort = (text, kind) =>
+  el(
+    'span',
+    { class: kind },
+    text.split(/(?<=\.)(?=[a-z])/i).map(piece => [el('span', { class: 'whole' }, piece), el('wbr')]),
+  );
+
+/** A message of the server, which puts commands in backticks. */
+export const withCommands = text => text.split('`').map((piece, i) => (i % 2 ? el('code', null, piece) : piece));
+
+export const bullets = items =>
+  el(
+    'ul',
+    null,
+    items.map(item => el('li', null, item)),
+  );
+
+/** The list of what a check has skipped. */
+export const notChecked = items =>
+  items.length > 0 &&
+  el('div', { class: 'empty skipped' }, el('b', null, 'Not checked'), bullets(items.map(withCommands)));
+
 /** A bar for a share of the whole. */
 export const bar = (value, whole) =>
   el(

@@ -25,7 +25,7 @@ function reasons({ reasons: list, more }) {
       `not ${step}${of && `: ${of}`}`,
       text,
       measures.map(measure).join(', '),
-      rules.length > 0 && `rules.md ${rules.join(', ')}`,
+      rules.map(rule => [el('a', { href: `console-rules.html#${rule}` }, rule), ' ']),
       next !== undefined && `within ${span(Math.max(1000, next))}`,
     ],
   }));

@@ -14,7 +14,9 @@ fn get(path: &str, headers: &[(HeaderName, &str)]) -> Option<Response<Bytes>> {
 
 #[test]
 fn the_console_is_small() {
-    let fetched = FILES.iter().filter(|file| file.path != PAGE_OF_COMMAND);
+    let fetched = FILES
+        .iter()
+        .filter(|file| ![PAGE_OF_COMMAND, RULES].contains(&file.path));
     let size: usize = fetched
         .map(|file| file.compressed.as_ref().unwrap().len())
         .sum();
@@ -61,6 +63,14 @@ fn modules_can_be_joined() {
     }
     let script = joined(&MODULES);
     assert!(!script.contains("\nimport ") && !script.contains("\nexport "));
+}
+
+#[test]
+fn a_rule_has_an_anchor_and_no_markdown() {
+    let page = get(RULES, &[]).unwrap();
+    let page = std::str::from_utf8(page.body()).unwrap();
+    assert!(page.contains("<p id=\"7.47\"><b>7.47</b> With Milvus"));
+    assert!(!page.contains("](") && !page.contains('`'));
 }
 
 #[test]

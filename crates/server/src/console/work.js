@@ -4,32 +4,28 @@ import { collectionLink, namesFeeds } from './data.js';
 import { ask } from './dialog.js';
 import { el } from './dom.js';
 import { feed, isCurrent, steady, whole } from './feeds.js';
-import { count, many, moment, msOf, seconds, size, span } from './format.js';
-import { charts, hoursOf, linesOf, lostNodes, nodeTile, past, times } from './health.js';
-import { badge, bar, button, menu, pageOfList, paged, part, table, tiles, to } from './parts.js';
+import { capitalized, count, many, moment, msOf, seconds, size, span } from './format.js';
+import { charts, hoursOf, linesOf, past, times } from './health.js';
+import { badge, bar, button, hostPort, menu, pageOfList, paged, part, table, tiles, to } from './parts.js';
 
 /** Most compactions that one request returns. */
 const JOBS_MAX = 1000;
 
-const drain =
-  ({ id, address, lostAt }) =>
-  async () => {
-    const text = lostAt
-      ? 'The cluster stops counting it as missing. It can join again later.'
-      : 'Moves its channels and jobs to the other data nodes, one at a time. It gets no new work until it is undrained or restarted.';
-    if (!(await ask({ title: `Drain data node ${id} at ${address}?`, text, verb: 'Drain' }))) return null;
-    await change('POST', `nodes/${id}/drain`);
-    return `Data node ${id} is being drained`;
-  };
+const drain = node => async () => {
+  const text = node.lostAt
+    ? 'The cluster stops counting it as missing. It can join again later.'
+    : 'Moves its channels and jobs to the other nodes, one at a time. It gets no new work until it is undrained or restarted.';
+  if (!(await ask({ title: `Drain ${nodeName(node)} at ${node.address}?`, text, verb: 'Drain' }))) return null;
+  await change('POST', `nodes/${node.id}/drain`);
+  return `${capitalized(nodeName(node))} is being drained`;
+};
 
-const undrain =
-  ({ id, address }) =>
-  async () => {
-    const text = 'Channels and jobs will be assigned to it again.';
-    if (!(await ask({ title: `Undrain data node ${id} at ${address}?`, text, verb: 'Undrain' }))) return null;
-    await change('POST', `nodes/${id}/undrain`);
-    return `Data node ${id} is back in service`;
-  };
+const undrain = node => async () => {
+  const text = 'Channels and jobs will be assigned to it again.';
+  if (!(await ask({ title: `Undrain ${nodeName(node)} at ${node.address}?`, text, verb: 'Undrain' }))) return null;
+  await change('POST', `nodes/${node.id}/undrain`);
+  return `${capitalized(nodeName(node))} is back in service`;
+};
 
 /** How long one piece of a data node's work takes, if it has done any of late. */
 const took = speed => (Number(speed?.count) > 0 ? span(Number(speed.latency_us) / 1000) : '–');
@@ -37,11 +33,11 @@ const took = speed => (Number(speed?.count) > 0 ? span(Number(speed.latency_us) 
 const lostRow = node => ({
   key: node.id,
   cells: [
-    [`data node ${node.id}`, el('br'), el('span', { class: 'dim' }, node.address)],
+    [nodeName(node), el('br'), hostPort(node.address, 'dim')],
     badge('bad', 'lost'),
     ...Array(5).fill(null),
     ['Its lease expired at ', moment(node.lostAt)],
-    menu(`actions-${node.id}`, `data node ${node.id}`, [
+    menu(`actions-${node.id}`, nodeName(node), [
       button('POST /api/v1/nodes/{node_id}/drain', 'Drain …', drain(node)),
     ]),
   ],
@@ -54,7 +50,7 @@ function nodeState(node) {
 }
 
 const NODE_COLUMNS = [
-  'data node',
+  'node',
   'state',
   '#channels',
   '#jobs',
@@ -65,16 +61,13 @@ const NODE_COLUMNS = [
   '#actions',
 ];
 
-function nodes({ all, is_cut: isCut }, lost, isFresh) {
+function nodes({ all, is_cut: isCut }, lost, got) {
+  const isFresh = isCurrent(got.nodes) && isCurrent(got.replicas);
   const most = Math.max(...all.map(node => node.channels));
   const rows = all.map(node => ({
     key: node.id,
     cells: [
-      [
-        el('a', { href: to('node', node.id) }, `data node ${node.id}`),
-        el('br'),
-        el('span', { class: 'dim' }, node.address),
-      ],
+      [el('a', { href: to('node', node.id) }, nodeName(node)), el('br'), hostPort(node.address, 'dim')],
       isFresh ? nodeState(node) : badge('dim', 'unknown'),
       [count(node.channels), bar(node.channels, most)],
       count(node.jobs),
@@ -85,7 +78,7 @@ function nodes({ all, is_cut: isCut }, lost, isFresh) {
         node.problem && el('span', { class: 'warn' }, `${node.problem} `),
         node.slow && el('span', { class: 'warn' }, `slow: ${node.slow}`),
       ],
-      menu(`actions-${node.id}`, `data node ${node.id}`, [
+      menu(`actions-${node.id}`, nodeName(node), [
         Number(node.drained_at) > 0
           ? button('POST /api/v1/nodes/{node_id}/undrain', 'Undrain …', undrain(node))
           : button('POST /api/v1/nodes/{node_id}/drain', 'Drain …', drain(node)),
@@ -94,7 +87,7 @@ function nodes({ all, is_cut: isCut }, lost, isFresh) {
   }));
   return [
     paged([...lost.map(lostRow), ...rows], 'nodes-from', page =>
-      table('Data nodes', NODE_COLUMNS, page, 'No data nodes. Start one with quorate datanode.'),
+      table('Data nodes', NODE_COLUMNS, page, `No data nodes. ${nodeAdvice(got)}`),
     ),
     isCut && el('p', null, 'The list is truncated.'),
   ];
@@ -103,7 +96,7 @@ function nodes({ all, is_cut: isCut }, lost, isFresh) {
 const ids = list =>
   list
     .slice(0, 5)
-    .map(id => [el('a', { href: to('segment', id) }, id), ' '])
+    .map(id => [el('a', { href: to('segment', id), class: 'whole' }, id), ' '])
     .concat(list.length > 5 ? `and ${list.length - 5} more` : []);
 
 /** Compactions that wait, run or have ended, the newest first. */
@@ -200,7 +193,7 @@ function garbage({ paused, segments, owners }, got) {
 function workTiles(got) {
   const [running, plan, gc] = [got.running, got.plan, got.gc].map(({ value, error }) => (error ? undefined : value));
   return tiles([
-    nodeTile(got),
+    ...nodeTiles(got),
     {
       label: 'Compactions',
       value: running && `${count(running.compactions.length)}${running.more ? '+' : ''}`,
@@ -239,8 +232,9 @@ export const work = {
   }),
   draw: (got, { query }) => [
     workTiles(got),
-    el('h2', null, 'Data nodes'),
-    part(got.nodes, answer => nodes(answer, lostNodes(got), isCurrent(got.nodes) && isCurrent(got.replicas))),
+    el('h2', null, isForMilvus(got) ? 'Data nodes and index nodes' : 'Data nodes'),
+    part(got.nodes, answer => nodes(answer, lostNodes(got), got)),
+    hasOnlyIndexNodes(got) && el('p', { class: 'warn' }, `No data nodes. ${nodeAdvice(got)}`),
     times('History', query),
     part(got.history, answer => charts(answer, LOAD)),
     el('h2', null, 'Compactions'),
@@ -264,9 +258,9 @@ export const work = {
   ],
 };
 
-/** The page of a data node, with its channels and jobs. */
+/** The page of a data node or an index node, with its channels and jobs. */
 export const node = {
-  title: 'Data node',
+  title: 'Node',
   feeds: () => ({
     nodes: steady(whole('nodes', 'nodes', {}, 10)),
     channels: whole('channels', 'channels', {}, 15),
@@ -276,8 +270,8 @@ export const node = {
   draw: ({ channels, running, ...got }, { name }) => [
     part(got.nodes, ({ all }) => {
       const [found, lost] = [all, lostNodes(got)].map(list => list.filter(({ id }) => String(id) === name));
-      if (found.length + lost.length === 0) return el('p', { class: 'empty' }, 'Data node not found.');
-      return nodes({ all: found }, lost, isCurrent(got.nodes) && isCurrent(got.replicas));
+      if (found.length + lost.length === 0) return el('p', { class: 'empty' }, 'Node not found.');
+      return nodes({ all: found }, lost, got);
     }),
     el('h2', null, 'Channels'),
     part(channels, ({ all, is_cut: isCut }) => {

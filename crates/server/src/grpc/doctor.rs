@@ -5,7 +5,7 @@ use quorate_rpc::proto::quorate::doctor::{self, doctor_server::Doctor};
 use tonic::{Request, Response};
 
 use super::{GrpcResult, Services, consistency_of};
-use crate::monitor::doctor::examine;
+use crate::monitor::doctor::{examine, examine_risks};
 
 #[tonic::async_trait]
 impl Doctor for Services {
@@ -15,6 +15,14 @@ impl Doctor for Services {
     ) -> GrpcResult<doctor::ExamineResponse> {
         let is_operator = self.gate.is_operator(&request);
         let examined = examine(&self.monitor, is_operator, consistency_of(&request));
+        examined.await.map(Response::new)
+    }
+
+    async fn examine_risks(
+        &self,
+        request: Request<doctor::ExamineRequest>,
+    ) -> GrpcResult<doctor::ExamineResponse> {
+        let examined = examine_risks(&self.monitor, consistency_of(&request));
         examined.await.map(Response::new)
     }
 

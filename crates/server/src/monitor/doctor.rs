@@ -1,13 +1,18 @@
 //! The findings of `quorate doctor` about the cluster itself.
 
+mod backup;
+mod cause;
 pub(crate) mod milvus;
+mod stability;
 
-use std::time::Duration;
+use std::fmt::Display;
+use std::time::{Duration, UNIX_EPOCH};
 
 use quorate_admin::alarm::Alarm;
+use quorate_coord::leader::FileCheck;
 use quorate_coord::milvus::doctor::Severity::{self, Critical, Warning};
 use quorate_coord::milvus::doctor::{
-    CHECKPOINT_LAG_MAX, Check, EXAMPLES_MAX, find_sessions, format_age,
+    CHECKPOINT_LAG_MAX, Check, EXAMPLES_MAX, counted, find_sessions, format_age,
 };
 use quorate_etcd::inspect::lease_text;
 use quorate_leadership::Consistency;
@@ -22,6 +27,11 @@ use super::{Monitor, status};
 use super::{replica_list, running_out};
 use crate::replica::Replica;
 use crate::replica::host::Host;
+
+pub use backup::NO_BACKUP_CHECK;
+
+/// How the entry about the files begins in `not_checked`. A client that checks the files itself removes it.
+pub const UNCHECKED_FILES: &str = "files in the object store: ";
 
 /// The fixed parts of a finding: the name of the check, its severity, and the text for the operator.
 struct Problem<'a> {
@@ -72,12 +82,6 @@ const NO_SIDECAR: Problem = Problem {
     severity: Warning,
     text: "Milvus connects to the replicas directly, so it can lose its sessions when a replica's machine is lost",
     advice: "Run `quorate sidecar` beside each Milvus process; see sidecar.md in the manual",
-};
-const BACKUP_NOT_TESTED: Problem = Problem {
-    check: "backup-not-tested",
-    severity: Warning,
-    text: "no replica can run the test restore of the backup",
-    advice: "Add disk space or memory, or run `quorate snapshot verify` on another machine",
 };
 /// One problem for each kind of deadline. It is only a warning until the deadline has passed.
 const DEADLINES: [Problem; 4] = [
@@ -201,26 +205,67 @@ async fn direct_sessions(replica: &Replica) -> Result<Option<Finding>, Status> {
     Ok(NO_SIDECAR.found(sessions.map(|it| format!("{} at {}", it.key, it.host))))
 }
 
-/// Adds the backup problems that no alarm covers.
-fn examine_backup(replica: &Replica, findings: &mut Vec<Finding>, not_checked: &mut Vec<String>) {
-    let Some(status) = replica.backup().status() else {
-        not_checked.push(match replica.node().state().is_drill() {
-            true => "the backup: this cluster is a drill, which makes none".to_owned(),
-            false => "the backup's age: quorate.snapshot.target is not set".to_owned(),
-        });
-        return;
+/// A time for a message, in UTC.
+fn time_text(at_ms: u64) -> String {
+    // RFC 3339 ends with the year 9999.
+    let at = UNIX_EPOCH + Duration::from_millis(at_ms.min(253_402_300_799_000));
+    humantime::format_rfc3339_seconds(at).to_string()
+}
+
+/// Records that a check has failed.
+fn add_failure(response: &mut ExamineResponse, subject: &str, problem: impl Display) {
+    response.not_checked.push(format!("{subject}: {problem}"));
+    response.is_incomplete = true;
+}
+
+/// Says that the files of this cluster's segments were not checked now, and what the last check found.
+fn unchecked_files(replica: &Replica) -> Option<String> {
+    if replica.node().state().counts().segments == 0 {
+        return None;
+    }
+    let last = match replica.coordinator().last_file_check() {
+        None => "this leader has not completed a check yet".to_owned(),
+        Some(FileCheck { at_ms, damaged: 0 }) => {
+            format!(
+                "the last check, at {}, found none missing or truncated",
+                time_text(at_ms)
+            )
+        }
+        Some(FileCheck { at_ms, damaged }) => format!(
+            "the last check, at {}, found missing or truncated files in {}",
+            time_text(at_ms),
+            counted(damaged as u64, "segment")
+        ),
     };
-    let alarms = replica.backup().alarms();
-    if !status.problem.is_empty() && alarms.behind.is_none() && alarms.foreign.is_none() {
-        not_checked.push(format!("whether the backup is current: {}", status.problem));
+    Some(format!(
+        "{UNCHECKED_FILES}{last}; `quorate check --objects` checks them now"
+    ))
+}
+
+/// Runs the checks that no alarm covers and that are cheap enough to poll.
+///
+/// # Errors
+/// This replica belongs to no cluster.
+pub(crate) async fn examine_risks(
+    monitor: &Monitor,
+    consistency: Consistency,
+) -> Result<ExamineResponse, Status> {
+    let replica = monitor.host.member()?;
+    let mut response = ExamineResponse::default();
+    match stability::examine(monitor, replica, consistency).await {
+        Ok(found) => response.findings = found,
+        Err(error) => add_failure(&mut response, "elections and outages", error),
     }
-    if status.verified_ms == 0 {
-        not_checked
-            .push("whether the backup restores: no test restore has succeeded yet".to_owned());
+    if !replica.node().is_leading() {
+        add_failure(
+            &mut response,
+            "cluster-wide alarms and the backup",
+            "only a leader knows them",
+        );
+    } else if let Err(error) = backup::examine(replica, consistency, &mut response).await {
+        add_failure(&mut response, "the backup", error);
     }
-    let declined = Some(status.verification_problem)
-        .filter(|it| !it.is_empty() && alarms.unverified.is_none());
-    findings.extend(BACKUP_NOT_TESTED.found(declined));
+    Ok(response)
 }
 
 /// Checks the cluster as this replica sees it. Token expiry is checked only if `for_operators` is set.
@@ -235,11 +280,9 @@ pub(crate) async fn examine(
     let (host, replica) = (&monitor.host, monitor.host.member()?);
     let deadlines = running_out::list(monitor, for_operators, consistency).await?;
     let replicas = replica_list::list(monitor).replicas;
-    let mut response = ExamineResponse::default();
-    let (findings, not_checked) = (&mut response.findings, &mut response.not_checked);
     let is_serving = replica.node().is_leading();
     let down = if is_serving { REPLICAS_DOWN } else { NO_LEADER };
-    findings.extend(down.found(replicas.iter().filter_map(unhealthy)));
+    let mut findings = Vec::from_iter(down.found(replicas.iter().filter_map(unhealthy)));
     findings.extend(alarms(host, replica, &replicas));
     let differing = differing_settings(host, replica).into_iter();
     findings.extend(SETTINGS_DIFFER.found(differing.map(|(_, text)| text)));
@@ -252,28 +295,32 @@ pub(crate) async fn examine(
         findings.extend(problem.found(near.map(|it| it.text.clone())));
     }
     findings.extend(checkpoints(replica));
+    let mut response = examine_risks(monitor, consistency).await?;
     if is_serving && replicas.len() > 1 {
         match direct_sessions(replica).await {
             Ok(found) => findings.extend(found),
-            Err(status) => {
-                not_checked.push(format!("whether Milvus has sidecars: {}", status.message()))
-            }
+            Err(status) => add_failure(
+                &mut response,
+                "whether Milvus has sidecars",
+                status.message(),
+            ),
         }
     }
-    if is_serving {
-        examine_backup(replica, findings, not_checked);
-    } else {
-        not_checked.push("cluster-wide alarms and the backup: only a leader knows them".to_owned());
-    }
-    findings.sort_by_key(|it| it.severity != Critical.name());
+    response.findings.splice(0..0, findings);
+    response
+        .findings
+        .sort_by_key(|it| it.severity != Critical.name());
+    let not_checked = &mut response.not_checked;
+    not_checked.extend(unchecked_files(replica));
+    not_checked.extend(deadlines.not_checked);
     let reports = replica.health().peer_reports();
     for (id, _) in reports.iter().filter(|(_, (_, it))| it.settings.is_none()) {
         not_checked.push(format!(
             "the settings of replica {id}: it runs an earlier release"
         ));
     }
-    if !for_operators {
-        not_checked.push("the expiry of tokens: it requires the role operator".to_owned());
-    }
+    not_checked.push(
+        "whether the replicas' data is consistent: `quorate check` reads all of it".to_owned(),
+    );
     Ok(response)
 }

@@ -17,6 +17,7 @@ use quorate_rpc::proto::quorate::peer::Measures;
 
 use ring::{Ring, Sample};
 use trend::Fall;
+pub(super) use trend::SPAN_MIN_MS as TREND_SPAN_MIN_MS;
 
 const INTERVAL: Duration = Duration::from_secs(10);
 /// The default number of points per series in a response.

@@ -57,6 +57,17 @@ pub(super) fn observe(replica: &Replica) {
     *replica.health().last_gap.lock() = Some(gap);
 }
 
+/// Opens a gap for a time in which this process did not run, and so could not observe that it had no leader.
+pub(super) fn note_pause(replica: &Replica, pause: Duration) {
+    let mut last = replica.health().last_gap.lock();
+    if pause >= GAP_MIN && last.as_ref().is_some_and(|gap| gap.until_ms != 0) {
+        *last = Some(ServiceGap {
+            from_ms: replica.node().clocks_ms().saturating_sub(millis(pause)),
+            ..ServiceGap::default()
+        });
+    }
+}
+
 /// The outage that has just ended, if there is one.
 pub(super) fn just_ended(replica: &Replica) -> Option<Outage> {
     let own = replica.health().last_gap.lock().clone()?;

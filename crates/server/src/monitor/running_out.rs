@@ -6,11 +6,14 @@ use std::collections::BTreeSet;
 use quorate_admin::{Deadline, SnapshotSchedule};
 use quorate_leadership::Consistency;
 use quorate_meta::text::bytes;
+use quorate_replica::clock::{Clocks, SystemClock};
 use quorate_rpc::proto::quorate::admin::{ListRunningOutResponse, RunningOut};
+use quorate_rpc::proto::quorate::peer::Disturbances;
 use quorate_rpc::tls::{Certificate, TlsCredentials};
 use tonic::Status;
 
-use super::Monitor;
+use super::history::TREND_SPAN_MIN_MS;
+use super::{Monitor, disturbances};
 use crate::replica::Replica;
 
 /// The upcoming deadlines of this replica's disk and certificates.
@@ -89,6 +92,7 @@ pub(crate) async fn list(
     let replica = monitor.host.member()?;
     let backup = replica.backup();
     let interval = backup.status().and(backup.settings().snapshot.interval());
+    let is_scheduled = interval.is_some();
     let snapshots = interval.map(|interval| SnapshotSchedule {
         interval,
         saved_ms: backup.snapshot_saved_ms().unwrap_or(0),
@@ -102,7 +106,45 @@ pub(crate) async fn list(
         running_out.extend(report.running_out.iter().cloned());
     }
     running_out.sort_by(|one, other| (one.at_ms, &one.text).cmp(&(other.at_ms, &other.text)));
-    Ok(ListRunningOutResponse { running_out })
+    let mut not_checked = unmeasured(monitor, replica);
+    if !is_scheduled {
+        let reason = match replica.node().is_leading() {
+            true => "no backup is scheduled",
+            false => "only a leader knows it",
+        };
+        not_checked.push(format!("the age of the last snapshot: {reason}"));
+    }
+    if !for_operators {
+        not_checked.push("the expiry of tokens: it requires the role operator".to_owned());
+    }
+    Ok(ListRunningOutResponse {
+        running_out,
+        not_checked,
+    })
+}
+
+/// The disks and certificates for which there is no forecast.
+fn unmeasured(monitor: &Monitor, replica: &Replica) -> Vec<String> {
+    let reports = disturbances::of_all(monitor, replica);
+    let members = replica.consensus().members().into_iter().map(|(id, _)| id);
+    let silent = members.filter(|id| !reports.contains_key(&id.0));
+    let mut texts: Vec<String> = silent
+        .map(|id| format!("the disk and certificates of replica {id}: it is not responding"))
+        .collect();
+    let now_ms = SystemClock.now_ms();
+    let is_new =
+        |report: &Disturbances| now_ms.saturating_sub(report.started_ms) < TREND_SPAN_MIN_MS;
+    let new = reports
+        .iter()
+        .filter(|(_, it)| it.as_ref().is_some_and(is_new));
+    let new: Vec<String> = new.map(|(id, _)| format!("replica {id}")).collect();
+    if !new.is_empty() {
+        let new = new.join(", ");
+        texts.push(format!(
+            "when the disk fills up on {new}: a forecast needs an hour of uptime"
+        ));
+    }
+    texts
 }
 
 #[cfg(test)]

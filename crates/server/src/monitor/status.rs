@@ -77,6 +77,7 @@ fn member_status(replica: &Replica) -> StatusResponse {
     let raft = replica.consensus().status();
     let applied = replica.consensus().store().applied();
     let counts = replica.node().state().counts();
+    let [.., dropped_segments] = replica.node().state().segment_totals().segments;
     let origin = origin_of(&replica.node().state());
     let leader = replica.consensus().leader();
     StatusResponse {
@@ -104,6 +105,8 @@ fn member_status(replica: &Replica) -> StatusResponse {
         leading: replica.node().serving_term() == Some(raft.term),
         collections: counts.collections as u64,
         segments: counts.segments as u64,
+        dropped_segments,
+        is_milvus_datacoord: replica.coordinator().settings().mode.is_milvus(),
         channels: counts.channels as u64,
         data_nodes: (counts.nodes - counts.index_nodes) as u64,
         index_nodes: counts.index_nodes as u64,

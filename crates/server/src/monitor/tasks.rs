@@ -10,8 +10,8 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::history::sampler;
 use super::{
-    Monitor, backup, data, disk_space, level, log, network, objects, peers, replica_events, scrape,
-    settings, space, steer,
+    Monitor, backup, data, disk_space, disturbances, level, log, network, objects, peers,
+    replica_events, scrape, settings, space, steer,
 };
 use crate::membership::{announced, attributes, existing_backup};
 use crate::replica::host::Host;
@@ -54,6 +54,7 @@ pub(crate) async fn run(monitor: &Arc<Monitor>) -> String {
         it = run_restarting("peers-health", || peers::watch(replica)) => never(it),
         it = run_restarting("disk-duty", || steer::watch(monitor, replica)) => never(it),
         it = run_restarting("network", || network::watch(host, replica)) => never(it),
+        it = run_restarting("disturbances", || disturbances::watch(monitor, replica)) => never(it),
         it = run_restarting("member-attributes", || attributes::publish(members, replica)) => never(it),
         it = run_restarting("announced-members", || announced::complete(members, replica)) => never(it),
         it = run_restarting("leader-changes", || scrape::count_leader_changes(replica)) => never(it),

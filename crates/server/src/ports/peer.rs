@@ -464,6 +464,7 @@ impl Peer for PeerService {
                 values: self.host.settings().shared(),
             }),
             backup_target: replica.backup().settings().store.redacted_url(),
+            disturbances: Some(self.monitor.disturbances.report(replica)),
             acknowledged_term,
             acknowledged_index,
             stalled: consensus.leading_term().is_some() && replica.is_stalled(),

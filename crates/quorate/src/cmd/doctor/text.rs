@@ -11,7 +11,7 @@ use crate::answer::{TableColumn, bytes, format_table, or_dash};
 const ROWS_MAX: usize = 10;
 const EXAMPLES_SHOWN: usize = 5;
 
-fn findings(found: &[Finding], not_checked: &[String]) -> String {
+fn findings(found: &[Finding]) -> String {
     let mut lines = Vec::new();
     for it in found {
         lines.push(format!(
@@ -27,11 +27,6 @@ fn findings(found: &[Finding], not_checked: &[String]) -> String {
         lines.extend([format!("  What to do: {}.", it.advice), String::new()]);
     }
     lines.extend(found.is_empty().then(|| "no findings".to_owned()));
-    lines.extend(
-        not_checked
-            .iter()
-            .map(|text| format!("not checked: {text}")),
-    );
     let lines: Vec<_> = lines
         .iter()
         .map(|line| escape_control_chars(line))
@@ -77,7 +72,10 @@ fn storage(collections: &[CollectionStorage]) -> Option<String> {
 }
 
 fn cluster(report: &ClusterReport) -> Vec<String> {
-    let found = findings(&report.findings, &report.not_checked);
+    let found = match report.findings.is_empty() && (report.incomplete || !report.serving) {
+        true => "the check is incomplete".to_owned(),
+        false => findings(&report.findings),
+    };
     [format!("== Cluster\n{found}")]
         .into_iter()
         .chain(storage(&report.storage))
@@ -113,25 +111,47 @@ fn milvus(report: &MilvusReport) -> Vec<String> {
         .tables
         .iter()
         .map(|it| vec![it.table.clone(), it.keys.to_string(), bytes(it.bytes)]);
-    let found = findings(&report.findings, &report.not_checked);
+    let found = findings(&report.findings);
     let parts = [format!("{heading}\n{found}")]
         .into_iter()
         .chain(table(&columns, rows));
     parts.chain(storage(&report.storage)).collect()
 }
 
+/// Everything that was not checked. It stands directly above the verdict, which depends on it.
+fn not_checked(report: &Report) -> Vec<String> {
+    let of_cluster = report.cluster.iter().flat_map(|it| &it.not_checked);
+    let of_milvus = report.milvus.iter().flat_map(|it| {
+        let texts = it.not_checked.iter();
+        texts.map(|text| format!("{text} (Milvus at {})", it.root_path))
+    });
+    let all = of_cluster
+        .chain(&report.not_checked)
+        .cloned()
+        .chain(of_milvus);
+    all.map(|text| format!("not checked: {}", escape_control_chars(&text)))
+        .collect()
+}
+
 pub(super) fn of(report: &Report) -> String {
     let mut parts: Vec<String> = report.cluster.iter().flat_map(cluster).collect();
     parts.extend(report.milvus.iter().flat_map(milvus));
-    parts.extend(
-        report
-            .not_checked
-            .iter()
-            .map(|text| format!("not checked: {}", escape_control_chars(text))),
-    );
-    parts.push(match report.findings().count() {
-        0 => "no problems found in what was checked".to_owned(),
-        problems => format!("{} found", counted(problems as u64, "problem")),
-    });
+    let skipped = not_checked(report);
+    let problems = report.findings().count() as u64;
+    let verdict = match (problems, report.incomplete) {
+        (0, false) => "no problems found in what was checked".to_owned(),
+        _ if report.ok => "no backup, and no other problem in what was checked".to_owned(),
+        (0, true) => "no result: the check is incomplete".to_owned(),
+        (_, false) => format!("{} found", counted(problems, "problem")),
+        (_, true) => format!(
+            "{} found, and the check is incomplete",
+            counted(problems, "problem")
+        ),
+    };
+    let items = counted(skipped.len() as u64, "item");
+    parts.extend([
+        skipped.join("\n"),
+        format!("{verdict}; {items} not checked (see above)"),
+    ]);
     parts.join("\n\n")
 }

@@ -110,7 +110,10 @@ pub(super) fn about(request: &dyn Any, name_of: &dyn Fn(i64) -> Option<String>) 
         CreatePartitionRequest, |it| part(it.name.clone(), it.collection_id);
         DropPartitionRequest, |it| part(it.name.clone(), it.collection_id);
         RestorePartitionRequest, |it| part(named("partition", &it.name, it.id), it.collection_id) + &renamed(&it.new_name);
-        CreateIndexRequest, |it| part(format!("index {}", it.index_name), it.collection_id);
+        CreateIndexRequest, |it| match it.index_name.as_str() {
+            "" => part(format!("index on field {}", it.field_id), it.collection_id),
+            name => part(format!("index {name}"), it.collection_id),
+        };
         DropIndexRequest, |it| match it.index_name.as_str() {
             "" => part("indexes".to_owned(), it.collection_id),
             name => part(format!("index {name}"), it.collection_id),

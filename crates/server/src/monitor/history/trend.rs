@@ -1,7 +1,7 @@
 //! Estimates the trend of a time series.
 
 /// The shortest span that shows a trend. Snapshots and log compactions cause swings that last for minutes.
-const SPAN_MIN_MS: u64 = 3600 * 1000;
+pub(in crate::monitor) const SPAN_MIN_MS: u64 = 3600 * 1000;
 /// A trend is extrapolated to at most this multiple of the observed span.
 const HORIZON_FACTOR: u64 = 30;
 

@@ -18,6 +18,8 @@ use crate::monitor::Monitor;
 use crate::replica::Replica;
 use crate::replica::host::Host;
 
+pub use keys::describe_value;
+
 type GrpcResult<T> = Result<Response<T>, Status>;
 
 /// Implements every service in this directory.

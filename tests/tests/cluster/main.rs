@@ -42,6 +42,7 @@ mod impossible;
 mod indexes;
 mod invalid_inputs;
 mod keys;
+mod keys_sources;
 mod leaderless;
 mod lost_lines;
 mod malformed_requests;

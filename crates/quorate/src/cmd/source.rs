@@ -174,7 +174,11 @@ impl OpenSource {
             SourceKeys::Replica(state) => state.with_keys(look),
         };
         let failed = |error: io::Error| match error.downcast::<Status>() {
-            Ok(status) if status.message().starts_with("etcdserver: permission denied") => {
+            Ok(status)
+                if status
+                    .message()
+                    .starts_with("etcdserver: permission denied") =>
+            {
                 refused(status).hint("or name a prefix that this user may read")
             }
             Ok(status) => refused(status),

@@ -191,7 +191,7 @@ fn other_format(path: &Path, head: &[u8]) -> (&'static str, &'static str) {
     let is_text = |byte: &u8| !byte.is_ascii_control() || byte.is_ascii_whitespace();
     match path.extension().and_then(|it| it.to_str()) {
         _ if head.is_empty() => ("an empty file", SAVE),
-        _ if head.iter().all(is_text) => ("a text file", SAVE),
+        _ if head.iter().all(is_text) => ("a text file, not an etcd database", SAVE),
         Some("wal") => ("a part of etcd's WAL", DATA_DIRECTORY),
         Some("snap") => ("a Raft snapshot without etcd's v3 keys", DATA_DIRECTORY),
         _ => ("neither an etcd database nor a Quorate snapshot", SAVE),

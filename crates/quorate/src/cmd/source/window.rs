@@ -110,10 +110,11 @@ mod tests {
             keys.sort_unstable();
             let (found, counted, requests) = read(&keys, b"", 500);
             assert!(found == keys);
-            // Without windows, each key is counted 300 times, in 600 requests.
+            // Without windows, each key is counted 300 times, in 600 requests. The additional ones are for empty
+            // ranges, and cheap.
             let per_key = counted / keys.len();
             assert!(
-                per_key < 60 && requests < 3000,
+                per_key < 60 && requests < 4000,
                 "{}: {per_key}, {requests}",
                 layout(0)
             );

@@ -54,7 +54,7 @@ pub(crate) fn catch_up(state: &State, mut readings: WallClocks) -> Option<(Ts, C
         readings.reached_ms = Some(readings.best_ms());
     }
     if state.feature_level() >= AGREED_TIME && !from.is_zero() {
-        return jump(state.time(), state.now(), from, readings);
+        return jump(state.time(), from, from, readings);
     }
     let to = Ts::from_ms(readings.best_ms());
     let command = Command::AdvanceClock(pb::AdvanceClock { bound: to.0 });

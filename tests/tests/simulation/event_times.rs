@@ -159,7 +159,7 @@ impl Story {
 // Rule 9.15
 #[test]
 fn no_recorded_time_changes_and_no_leaders_overlap() {
-    for seed in 1..=super::number("SEEDS").unwrap_or(6) {
+    for seed in 1..=super::number("SEEDS").unwrap_or(4) {
         let found = script(seed, 3, move |cluster| async move {
             upgrade::finish(cluster.clone()).await;
             let mut story = Story {

@@ -16,5 +16,5 @@ mod tokens;
 pub use admin::{Admin, AdminSettings};
 pub use audit::{ACTIONS_PAGE_MAX, trail_text};
 pub use events::EVENTS_PAGE_MAX;
-pub use running_out::{Deadline, SnapshotSchedule};
+pub use running_out::{Deadline, SnapshotSchedule, leader_began_ms};
 pub use tokens::TOKEN_SECONDS_MAX;

@@ -120,7 +120,7 @@ fn backup(
 }
 
 /// When the current leader took over, according to the event history.
-fn leader_began_ms(state: &State) -> Option<u64> {
+pub fn leader_began_ms(state: &State) -> Option<u64> {
     let began = pb::EventCode::LeaderBegan;
     let mut events = state.events_of(EventKind::Leader).rev();
     let (_, row) = events.find(|(_, row)| row.code() == began)?;

@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use quorate_admin::leader_began_ms;
 use quorate_meta::Ts;
 use quorate_meta::pb::Outage;
 use quorate_raft_store::MemberId;
@@ -18,6 +19,8 @@ const GAP_FROM_LOG_MIN_MS: u64 = 40_000;
 /// An observed start takes precedence over one from the log that is less than this much later. A replica polls the
 /// leader's state, so the last write before an outage can be newer than its last observation of the leader.
 const SAME_START_MS: u64 = 1_000;
+/// How long after an election a replica may notice that it has a leader.
+const POLL_DELAY_MS: u64 = 2_000;
 /// The maximum difference between the times at which replicas see the same gap end.
 const SAME_END_MS: u64 = 5_000;
 /// The window after the end of an outage in which it is recorded. The delay lets the other replicas report their gaps.
@@ -86,9 +89,12 @@ pub(super) fn just_ended(replica: &Replica) -> Option<Outage> {
     let is_missing = |id: &MemberId| common.is_from_log || common.missing.contains(&id.0);
     let missing = members.iter().filter(|(id, _)| is_missing(id));
     let missing = missing.map(|(id, member)| format!("replica {id} at {}", member.client_addr));
+    // Replicas notice the end at their next poll. The timeline must not show the new leader during the outage.
+    let is_end = |ms: &u64| *ms > common.from_ms && until_ms.abs_diff(*ms) <= POLL_DELAY_MS;
+    let elected_ms = leader_began_ms(&replica.node().state()).filter(is_end);
     Some(Outage {
         from_ms: common.from_ms,
-        until_ms,
+        until_ms: elected_ms.unwrap_or(until_ms),
         missing: missing.collect::<Vec<_>>().join(" and "),
     })
 }

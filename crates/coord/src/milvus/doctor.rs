@@ -16,6 +16,7 @@ mod recheck;
 mod references;
 mod roots;
 mod rules;
+mod scan;
 mod segments;
 mod sessions;
 mod strays;
@@ -30,13 +31,11 @@ use quorate_etcd::api::RangeRequest;
 use quorate_rpc::proto::quorate::doctor::MilvusReport;
 
 use super::MilvusKeys;
-use super::stored::{KeyReader, State, StoredSegments};
+use super::stored::{KeyReader, State};
 use crate::outbound::objects::{Objects, ObjectsError};
-use bucket::Inventory;
 use catalog::Catalog;
 use findings::Findings;
-use join::Targets;
-use segments::{CheckedPage, SegmentTotals};
+use scan::Scan;
 use strays::Strays;
 
 pub use super::stored::{DecodedKey, HeldCollection, KeySource, decode_key};
@@ -47,8 +46,6 @@ pub use roots::{Roots, find_roots};
 pub use rules::CHECKPOINT_LAG_MAX;
 pub use sessions::{Session, find_sessions};
 
-/// Segments read at a time.
-const PAGE: usize = 1999;
 /// How often the check starts, if the store compacts its revision.
 const ATTEMPTS: usize = 3;
 
@@ -113,19 +110,19 @@ pub async fn examine(patient: &Patient<'_>) -> Result<MilvusReport, DoctorError>
 
 async fn examine_once(patient: &Patient<'_>) -> Result<MilvusReport, DoctorError> {
     let (reader, root_path) = (&patient.reader().await?, patient.root_path());
-    let mut findings = Findings::default();
-    let mut catalog = Catalog::read(reader, root_path, &mut findings).await?;
-    let objects = patient.objects.as_ref();
-    let objects = objects.filter(|_| !catalog.survey.has_quorate_datacoord);
-    let mut inventory = objects.map(|_| Inventory::new(&catalog));
-    let totals = check_keys(
-        patient,
+    let scan = Scan::run(
         reader,
-        &mut catalog,
-        inventory.as_mut(),
-        &mut findings,
-    )
-    .await?;
+        root_path,
+        patient.objects.is_some(),
+        patient.is_live,
+    );
+    let Scan {
+        mut catalog,
+        totals,
+        inventory,
+        mut findings,
+        ..
+    } = scan.await?;
     if !catalog.survey.has_metadata() {
         return Err(DoctorError::NoMilvus(root_path.to_owned()));
     }
@@ -138,58 +135,20 @@ async fn examine_once(patient: &Patient<'_>) -> Result<MilvusReport, DoctorError
         dropped_segments: totals.dropped,
         ..MilvusReport::default()
     };
-    if let Some((objects, inventory)) = objects.zip(inventory) {
+    let has_files = inventory.is_some();
+    if let Some((objects, inventory)) = patient.objects.as_ref().zip(inventory) {
         let strays = Strays::new(&catalog, patient.is_live);
         let compared = inventory.compare(objects, &catalog, &totals, strays, &mut findings);
         (report.files, report.storage) = compared.await?;
     }
-    list_not_checked(&catalog, objects.is_some(), &mut findings);
+    list_not_checked(&catalog, has_files, &mut findings);
     let survey = std::mem::take(&mut catalog.survey);
     // The recheck reads its own.
     drop(catalog);
-    findings.discard(|check| {
-        check
-            .obsolete_since()
-            .is_some_and(|it| survey.is_at_least(it))
-    });
     recheck::confirm(patient, &totals, &mut findings).await?;
     survey.finish(&mut report, &mut findings);
     findings.finish(&mut report);
     Ok(report)
-}
-
-/// Checks the segments, and then the catalog, whose checks depend on the release that the segments show.
-async fn check_keys(
-    patient: &Patient<'_>,
-    reader: &KeyReader<'_>,
-    catalog: &mut Catalog,
-    mut inventory: Option<&mut Inventory>,
-    findings: &mut Findings,
-) -> EtcdResult<SegmentTotals> {
-    let keys = &MilvusKeys::new(patient.root_path);
-    let targets = &Targets::of(&catalog.rows);
-    let mut totals = SegmentTotals::default();
-    let mut next = Some(String::new());
-    while let Some(from) = next {
-        let stored = StoredSegments::read(reader, keys, &from, PAGE).await?;
-        catalog.survey.add_sizes(&stored);
-        let checked = CheckedPage::of(stored, keys, (catalog, targets), findings);
-        catalog.survey.add_page(&checked.page);
-        checked.page.segments.values().for_each(|it| totals.add(it));
-        if let Some(inventory) = &mut inventory {
-            inventory.add_page(&checked);
-        }
-        findings.suspect_all(checked.suspects);
-        next = checked.page.next;
-    }
-    findings.suspect_all(totals.check_compactions(catalog));
-    findings.suspect_all(rules::check_catalog(
-        catalog,
-        targets,
-        &totals,
-        patient.is_live,
-    ));
-    Ok(totals)
 }
 
 /// What no run can find, and what this one had no access to.
@@ -218,8 +177,8 @@ fn list_not_checked(catalog: &Catalog, has_files: bool, findings: &mut Findings)
         ),
         (
             true,
-            "the contents of files, the message queue, and lost keys that nothing refers to, such as a grant or the \
-             load of one partition",
+            "the contents of files, the message queue, and lost keys that nothing refers to, such as a privilege, \
+             the load of one partition, or a growing segment without binlogs",
         ),
     ] {
         if applies {

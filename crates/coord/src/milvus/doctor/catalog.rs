@@ -169,7 +169,9 @@ impl Catalog {
     /// Whether RootCoord reads the newest versions in its history at startup. Later releases read the keys themselves,
     /// and let the history expire.
     pub fn starts_from_history(&self) -> bool {
-        self.survey.may_be_supported() && (self.survey.is_running || self.has(&tables::HISTORY))
+        let is_complete =
+            self.survey.is_running || self.has(&tables::HISTORY) && self.has(&tables::SERVER_ID);
+        is_complete && self.survey.may_be_supported()
     }
 
     /// Whether DataCoord assigns the channels. Otherwise the streaming service does.

@@ -163,18 +163,13 @@ impl Direction {
         let (source, target) = (self.source_text(row, catalog), self.target_text(row));
         let subject = match row.segment() {
             Some(ids) => Subject::Segment(ids),
+            // A lost key counts once, however many records refer to it.
+            None if check == Check::LostKey => Subject::Other(target.clone()),
             None => Subject::Other(format!("{source}: {target}")),
         };
         let rows = row.number(Column::Rows).filter(|rows| *rows > 0);
         let rows = rows.map(|rows| format!(", with {}", counted(rows.unsigned_abs(), "row")));
-        let lost = match *self.target == CURRENT {
-            true => find_table(row.text(Column::Key)).map(|(table, ..)| table),
-            false => Some(self.target),
-        };
-        let loss = lost.filter(|table| {
-            !table.loss.is_empty() && **table != COLLECTION && check != Check::KeyDiffersFromHistory
-        });
-        let loss = loss.map(|table| format!(" (without it, {})", table.loss));
+        let loss = self.loss(row).map(|loss| format!(" (without it, {loss})"));
         let gap = match gap {
             Gap::Missing => "is missing",
             Gap::Deleted => "is deleted or empty",
@@ -185,6 +180,16 @@ impl Direction {
             subject,
             format!("{source}{rows}: {target} {gap}{loss}"),
         );
+    }
+
+    /// What the lack of the counterpart means. A collection may have been dropped on purpose.
+    fn loss(&self, row: &Row) -> Option<&'static str> {
+        let table = match *self.target == CURRENT {
+            true => find_table(row.text(Column::Key))?.0,
+            false => self.target,
+        };
+        let is_lost = *self.target != COLLECTION && !self.on.contains(&Column::Digest);
+        Some(table.loss).filter(|loss| is_lost && !loss.is_empty())
     }
 
     fn source_text(&self, row: &Row, catalog: &Catalog) -> String {

@@ -94,7 +94,9 @@ pub(super) static REFERENCES: &[Reference] = references! {
     CURRENT -> HISTORY on &[Key, Digest] => [known(KeyDiffersFromHistory).when(has_history)], [];
     USER_ROLE -> USER on &[User] => [present(LostMinorKey)], [];
     USER_ROLE -> ROLE on &[Role] => [present(LostMinorKey)], [];
-    GRANT -> ROLE on &[Role] => [present(LostMinorKey)], [];
+    // A revoke leaves the grant. Later releases can drop a role without its privileges.
+    GRANT -> ROLE on &[Role] => [present(LostMinorKey).when(has_privileges)], [];
+    PRIVILEGE -> GRANT on &[Grant] => [present(LostMinorKey).when(|_, it| it.survey.may_be_supported())], [];
     // RootCoord creates the user root before the role admin.
     ROLE -> USER on &[User] => [present(LostMinorKey)], [];
 
@@ -127,7 +129,8 @@ pub(super) static REFERENCES: &[Reference] = references! {
     // QueryCoord. A partition without a load was released.
     LOAD -> COLLECTION on &[Collection] => [present(LoadWithoutCollection)], [];
     PARTITION_LOAD -> PARTITION on &[Collection, Partition] => [present(LoadWithoutCollection)], [];
-    PARTITION_LOAD -> LOAD on &[Collection] => [present(LoadIncomplete)], [present(LoadWithoutReplica).when(is_complete)];
+    PARTITION_LOAD -> LOAD on &[Collection] =>
+        [present(LoadIncomplete)], [present(LoadWithoutReplica).when(is_complete)];
     REPLICA -> LOAD on &[Collection] => [present(LoadIncomplete)], [present(LoadWithoutReplica).when(is_complete)];
     REPLICA -> GROUP on &[Group] => [present(LostMinorKey)], [];
     LOADED_FIELD -> INDEX on &[Collection, Field] => [present(LoadWithoutIndex).when(is_vector)], [];
@@ -161,6 +164,11 @@ fn is_vital(row: &Row, catalog: &Catalog) -> bool {
 /// Releases after 2.5 stop writing the history, and do not delete it at once.
 fn has_history(row: &Row, catalog: &Catalog) -> bool {
     !catalog.survey.is_at_least("2.6") && catalog.last_version(row).is_some()
+}
+
+fn has_privileges(grant: &Row, catalog: &Catalog) -> bool {
+    let mut privileges = catalog.all(&PRIVILEGE);
+    privileges.any(|it| it.cell(Grant) == grant.cell(Grant))
 }
 
 fn has_rows(row: &Row, _: &Catalog) -> bool {

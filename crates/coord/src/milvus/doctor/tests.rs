@@ -486,7 +486,7 @@ async fn each_kind_of_damage_is_found_and_nothing_else() {
 
 #[tokio::test]
 async fn ordinary_work_is_no_finding() {
-    let cases: [Change; 14] = [
+    let cases: [Change; 15] = [
         |_| {},
         |it| it.begin_drop(HOUR_MS / 2),
         |it| it.put(COLLECTION, &collection(1)),
@@ -528,6 +528,11 @@ async fn ordinary_work_is_no_finding() {
         |it| {
             it.write("insert_log/10/11/99/100/1", b"rows PAR1");
             it.write("stats_log/10/11/99/100/2", b"{}");
+        },
+        // The grant of a role that was dropped after a revoke.
+        |it| {
+            let grant = key("root-coord/credential/grantee-privileges/former/Global/*.*");
+            it.keys.insert(grant, "0123456789abcdef".into());
         },
         // Four billion IDs in a month.
         |it| it.use_ids_past_the_bound(15_000, 720 * HOUR_MS),

@@ -20,6 +20,8 @@ pub(crate) enum Column {
     User,
     Role,
     Group,
+    /// The ID under which the privileges of a grant are stored.
+    Grant,
     Name,
     /// The key that a version in RootCoord's history belongs to.
     Key,
@@ -39,9 +41,9 @@ pub(crate) enum Column {
 impl Column {
     /// The cell for a part of a key, if that is well-formed.
     pub(super) fn parse(self, part: &str) -> Option<Cell> {
-        use Column::{Channel, Group, Key, Name, Role, User};
+        use Column::{Channel, Grant, Group, Key, Name, Role, User};
         match self {
-            Channel | User | Role | Group | Name | Key => Some(part.into()),
+            Channel | User | Role | Group | Grant | Name | Key => Some(part.into()),
             _ if part.starts_with('+') || part.len() > 1 && part.starts_with('0') => None,
             _ => part.parse().ok().map(Cell::Number),
         }

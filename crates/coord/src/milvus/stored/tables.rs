@@ -1,8 +1,8 @@
 //! Milvus's tables: their keys, their values, and what their loss means.
 
 use super::row::Column::{
-    self, Channel, Collection, Database, Field, Group, Id, Index, Key, Name, Partition, Role,
-    Segment, User,
+    self, Channel, Collection, Database, Field, Grant, Group, Id, Index, Key, Name, Partition,
+    Role, Segment, User,
 };
 use super::values::{self, Reading};
 use crate::milvus::keys::table;
@@ -142,6 +142,7 @@ pub(crate) static USER: Table = Table {
     format: Format::Json,
     read: values::user,
     loss: "the user cannot log in",
+    is_vital: false,
     ..BASE
 };
 pub(crate) static ROLE: Table = Table {
@@ -173,7 +174,7 @@ pub(crate) static GRANT: Table = Table {
 };
 pub(crate) static PRIVILEGE: Table = Table {
     name: "privilege",
-    keys: &[("root-coord/credential/grantee-id", &[Name])],
+    keys: &[("root-coord/credential/grantee-id", &[Grant, Name])],
     format: Format::Text,
     read: values::text,
     loss: "the role lacks the privilege",

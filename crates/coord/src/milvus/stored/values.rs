@@ -287,6 +287,8 @@ pub(super) fn role(it: &mut Reading<'_>) -> Checked {
 pub(super) fn grant(it: &mut Reading<'_>) -> Checked {
     // Half of an MD5 hash, or all of it in later releases.
     let is_id = matches!(it.value.len(), 16 | 32) && it.value.iter().all(u8::is_ascii_hexdigit);
+    it.row
+        .set(Column::Grant, &*String::from_utf8_lossy(it.value));
     require(is_id, "grant ID")
 }
 
@@ -347,7 +349,8 @@ pub(super) fn build(it: &mut Reading<'_>) -> Checked {
     it.expect_segment([build.collection_id, build.partition_id, build.segment_id])?;
     it.delete_if(build.deleted);
     it.row.set(Column::Index, build.index_id);
-    it.expect(Column::Id, build.build_id)
+    it.expect(Column::Id, build.build_id)?;
+    require(build.state != 0, "state")
 }
 
 pub(super) fn checkpoint(it: &mut Reading<'_>) -> Checked {

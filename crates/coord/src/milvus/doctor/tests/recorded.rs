@@ -37,7 +37,7 @@ const HARMLESS_TO_DELETE: &[Harmless] = &[
     Harmless {
         table: "segment",
         keys: |it| it.fields["num_of_rows"] == 0,
-        reason: "its rows are only in the message queue, from which they are replayed",
+        reason: "its rows are only in the message queue, so nothing refers to it; listed as not checked",
     },
     Harmless {
         table: "statslog",
@@ -47,12 +47,7 @@ const HARMLESS_TO_DELETE: &[Harmless] = &[
     Harmless {
         table: "partition load",
         keys: |it| it.has_siblings,
-        reason: "the keys are then those after release_partitions; the report lists it as not checked",
-    },
-    Harmless {
-        table: "grant",
-        keys: |_| true,
-        reason: "the keys are then those after a revoke",
+        reason: "the keys are then those after release_partitions; listed as not checked",
     },
     Harmless {
         table: "privilege",

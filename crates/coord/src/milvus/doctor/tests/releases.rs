@@ -307,6 +307,8 @@ async fn what_a_later_release_wrote_is_neither_damaged_nor_unknown() {
         ..segment(30)
     };
     milvus.put("datacoord-meta/s/10/-1/30", &deletes);
+    milvus.put("datacoord-meta/deltalog/10/-1/30/0", &logs(0));
+    milvus.write("delta_log/10/-1/30/7", b"PAR1");
     milvus.add_segment(&SegmentInfo {
         compaction_from: vec![20],
         is_invisible: true,
@@ -330,7 +332,7 @@ async fn what_a_later_release_wrote_is_neither_damaged_nor_unknown() {
             sum(|it| it.unknown_bytes),
             sum(|it| it.not_checked_bytes)
         ],
-        [28, 0, 6]
+        [32, 0, 6]
     );
     for text in [
         "datacoord-meta/snapshot",

@@ -103,7 +103,9 @@ mod tests {
 
         #[test]
         fn any_value_gives_a_short_printable_type(
-            start in prop::sample::select(&["k8s:enc:", "k8s:enc:a:b:", "k8s\0", "k8s\0\n\x06\n\x01v\x12\x01", "{"][..]),
+            start in prop::sample::select(
+                &["k8s:enc:", "k8s:enc:a:b:", "k8s\0", "k8s\0\n\x06\n\x01v\x12\x01", "{"][..],
+            ),
             rest in prop::collection::vec(prop_oneof![any::<u8>(), Just(b':')], 0..4),
         ) {
             if let Some(content) = describe_value(b"key", &[start.as_bytes(), &rest].concat(), true) {

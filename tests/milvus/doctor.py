@@ -17,6 +17,11 @@ from stores import Etcd
 
 # The exit code with findings.
 ATTENTION = 4
+CRITICAL, WARNING = "critical", "warning"
+# These clusters have none. It does not change the exit code.
+NO_BACKUP = "no-backup"
+# Reported of a killed Milvus, but not of a snapshot.
+NOT_RUNNING = "milvus-not-running"
 # Fewer runs under load prove too little.
 RUNS_MIN = 10
 # Seconds between two runs, which leave the CPU to Milvus.
@@ -29,9 +34,12 @@ class Report:
 
     def __init__(self, process):
         self.code, self.errors = process.returncode, process.stderr.strip()
-        report = json.loads(process.stdout) if self.code in (0, ATTENTION) else {}
+        self.has_failed = self.code not in (0, ATTENTION)
+        report = {} if self.has_failed else json.loads(process.stdout)
         sections = [each for each in (report.get("cluster"), *report.get("milvus", [])) if each]
-        self.findings = [finding for section in sections for finding in section["findings"]]
+        self.findings = [each for section in sections for each in section["findings"] if each["check"] != NO_BACKUP]
+        severities = {each["severity"] for each in self.findings if each["check"] != NOT_RUNNING}
+        self.severity = next((each for each in (CRITICAL, WARNING) if each in severities), None)
         self.storage = [row for section in sections for row in section["storage"]]
         self.milvus = (report.get("milvus") or [{}])[0]
 
@@ -44,6 +52,11 @@ class Report:
 
     def bytes(self, *columns):
         return sum(int(row[column]) for row in self.storage for column in columns)
+
+    def as_of_snapshot(self):
+        """The Milvus section without what only a running store can tell."""
+        findings = [each for each in self.milvus.get("findings", []) if each["check"] != NOT_RUNNING]
+        return {**self.milvus, "findings": findings}
 
     def has_only(self, expected):
         """Whether exactly these checks failed, each with an example that contains the given text."""
@@ -107,7 +120,7 @@ def undated_drops(metadata, collections):
     for collection in collections:
         key = metadata.collection_key(collection)
         entry = metadata.entries(key)[key]
-        if entry not in metadata.entries(f"snapshots/{key}_ts").values():
+        if entry not in metadata.entries(f"{stored.HISTORY}{key}_ts").values():
             yield f"{key} has no history key of the same revision"
         if entry.value != stored.TOMBSTONE and number(entry.value, stored.COLLECTION_STATE) != stored.DROPPING:
             yield f"{key} is neither dropping nor removed"
@@ -129,8 +142,9 @@ def examine_under_load(doctor, metadata, objects):
     return problems, inputs[0], usage.dropped
 
 
-def misjudged(damage, report):
-    is_right = report.has_only(damage.expected)
+def misjudged(damage, report, besides=()):
+    """`besides` are checks that must fail regardless of the damage."""
+    is_right = report.has_only({**damage.expected, **dict.fromkeys(besides, "")})
     print(f"{damage.name}: {', '.join(damage.expected) or 'no finding'}: {'ok' if is_right else 'WRONG'}", flush=True)
     if not is_right:
         yield f"{damage.name}: expected {damage.expected}, got {report}"
@@ -140,7 +154,7 @@ def examine_stopped(doctor, metadata, objects, damage):
     """Yields the problems with one kind of damage, which has been planted."""
     revision, listing = metadata.revision(), objects.listing()
     report = doctor.run()
-    yield from misjudged(damage, report)
+    yield from misjudged(damage, report, [NOT_RUNNING])
     if (revision, listing) != (metadata.revision(), objects.listing()):
         yield f"{damage.name}: keys or files changed during the run"
     counted, listed = report.bytes(*STORAGE_COLUMNS), sum(size for size, _ in listing.values())
@@ -153,7 +167,7 @@ def examine_stopped(doctor, metadata, objects, damage):
         snapshot = os.path.join(metadata.store.folder, "snapshot.db")
         metadata.save_snapshot(snapshot)
         from_file = doctor.run(f"--from-file={snapshot}")
-        if (from_file.code, from_file.milvus) != (report.code, report.milvus):
+        if not from_file.has_only(damage.expected) or from_file.milvus != report.as_of_snapshot():
             yield f"{damage.name}: the snapshot gives {from_file} {from_file.milvus}, but etcd {report.milvus}"
 
 
@@ -192,11 +206,14 @@ def examine_datacoord(binary, store, milvus):
     paths = objects.list(f"{objects.root}/insert_log/{segment.collectionID}/{segment.partitionID}/{segment.segmentID}")
     path, content = max(((path, objects.read(path)) for path in paths), key=lambda file: len(file[1]))
     expected = {"segment-files": f"segment {segment.segmentID}"}
+    metadata, collection = Metadata(store), segment.collectionID
+    orphaned = dict.fromkeys(["lost-key", "segment-without-collection", "load-without-collection"], str(collection))
     for damage in [
+        Damage("deleted collection key", orphaned, {metadata.collection_key(collection): None}),
         Damage("missing binlog", expected, files={path: None}),
         Damage("truncated binlog", expected, files={path: content[: len(content) // 2]}),
         Damage("all damage undone", {}),
     ]:
-        with damage.planted(Metadata(store), objects):
+        with damage.planted(metadata, objects):
             problems += misjudged(damage, doctor.run())
     return problems

@@ -141,10 +141,10 @@ def of_catalog(metadata, collection):
         ("collection stuck in dropping", 2 * HOUR, {"stuck-drop": str(collection)}),
         ("collection that has just begun dropping", 0, {}),
     ]:
-        yield Damage(name, expected, {key: dropping, f"snapshots/{key}_ts{timestamp(age)}": dropping})
+        yield Damage(name, expected, {key: dropping, f"{stored.HISTORY}{key}_ts{timestamp(age)}": dropping})
 
-    expected = {f"{kind}-without-collection": str(collection) for kind in ("segment", "index", "checkpoint", "load")}
-    yield Damage("deleted collection key", expected, {key: None})
+    orphans = [f"{kind}-without-collection" for kind in ("segment", "index", "checkpoint", "channel", "load")]
+    yield Damage("deleted collection key", dict.fromkeys(["lost-key", *orphans], str(collection)), {key: None})
 
 
 def of_finished_drops(metadata, dropped):
@@ -152,14 +152,15 @@ def of_finished_drops(metadata, dropped):
     values = metadata.values().items()
     own = {key: value for key, value in values if any(str(collection) in key for collection in dropped)}
     root_keys = [key for key in own if key.startswith("root-coord/")]
-    history = [key for key in own if key.startswith("snapshots/")]
 
     # RootCoord completes a drop after 20 minutes.
-    tombstones = [*root_keys, *(f"snapshots/{key}_ts{timestamp(0)}" for key in root_keys)]
+    tombstones = [*root_keys, *(f"{stored.HISTORY}{key}_ts{timestamp(0)}" for key in root_keys)]
     yield Damage("removed collections", {}, dict.fromkeys(tombstones, stored.TOMBSTONE))
 
     # A day later it deletes the tombstones with their history. The checkpoint of an empty collection stays.
-    keys = dict.fromkeys(root_keys + history)
+    expired = [*root_keys, *(key for key, value in metadata.values("root-coord/").items() if value == stored.TOMBSTONE)]
+    versions = tuple(f"{stored.HISTORY}{key}_ts" for key in expired)
+    keys = dict.fromkeys([*expired, *(key for key, _ in values if key.startswith(versions))])
     keys[stored.CLOCK] = (time.time_ns() + 2 * DAY * 10**9).to_bytes(8, "big")
     for key, position in metadata.values(stored.CHECKPOINTS).items():
         if key not in own:

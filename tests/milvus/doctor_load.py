@@ -2,7 +2,7 @@
 from collections import namedtuple
 from concurrent.futures import ThreadPoolExecutor
 
-from pymilvus import Collection, CollectionSchema, DataType
+from pymilvus import Collection, CollectionSchema, DataType, Role, db, utility
 
 from backup import live_segments
 from polling import until
@@ -111,9 +111,63 @@ def drop_empty():
     return collection
 
 
+def change_loads(rows):
+    """Loads and releases partitions, also while others are created and dropped."""
+    rows.create_partition("before", timeout=PATIENCE)
+    insert(rows, 0, "before")
+    insert(rows, 1)
+    flush(rows)
+    create_index(rows, *INDEX)
+    rows.load(timeout=PATIENCE)
+    rows.create_partition("after", timeout=PATIENCE)
+    insert(rows, 2, "after")
+    rows.partition("before").release(timeout=PATIENCE)
+    rows.drop_partition("before", timeout=PATIENCE)
+    rows.release(timeout=PATIENCE)
+    for partition in ("after", "_default"):
+        rows.load([partition], timeout=PATIENCE)
+    for partition in ("_default", "after"):
+        rows.partition(partition).release(timeout=PATIENCE)
+
+
+def change_names(name):
+    """Creates and drops an alias, a user, a role and a resource group."""
+    utility.create_alias(name, "alias")
+    utility.create_resource_group("group")
+    utility.create_user("user", "Secret_123")
+    role = Role("role")
+    role.create()
+    role.add_user("user")
+    role.grant("Collection", name, "Search")
+    role.revoke("Collection", name, "Search")
+    role.drop()
+    utility.delete_user("user")
+    utility.drop_resource_group("group")
+    utility.drop_alias("alias")
+
+
+def use_database():
+    """Uses a collection in another database, moves it, and drops both. Returns the collection's ID.
+
+    No other thread may use Milvus meanwhile, because they share the connection's database.
+    """
+    db.create_database("temporary")
+    db.using_database("temporary")
+    rows = create("changed")
+    collection = id_of(rows)
+    change_loads(rows)
+    rows.set_properties({"collection.ttl.seconds": 3600})
+    change_names(rows.name)
+    utility.rename_collection(rows.name, "moved", new_db_name="default")
+    db.using_database("default")
+    db.drop_database("temporary")
+    utility.drop_collection("moved", timeout=PATIENCE)
+    return collection
+
+
 def use(before_compaction=lambda rows: None):
     """`before_compaction` gets the collection that is kept."""
-    empty = drop_empty()
+    finished = [drop_empty(), use_database()]
     with ThreadPoolExecutor() as pool:
         dropped = pool.submit(use_and_drop)
-        return Usage(keep(before_compaction), [dropped.result(), empty])
+        return Usage(keep(before_compaction), [dropped.result(), *finished])

@@ -102,15 +102,21 @@ class Milvus:
 
     def __enter__(self):
         try:
-            for process in self.processes:
-                process.start()
-            self.until_it_answers()
+            self.start()
         except BaseException:
-            self.__exit__()
+            self.kill()
             raise
         return self
 
     def __exit__(self, *_):
+        self.kill()
+
+    def start(self):
+        for process in self.processes:
+            process.start()
+        self.until_it_answers()
+
+    def kill(self):
         connections.disconnect("default")
         # With loaded collections it does not end on SIGTERM.
         for process in self.processes:

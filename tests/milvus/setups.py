@@ -30,15 +30,13 @@ SHORT_SESSIONS = {"common.session.ttl": 15}
 # Without them Milvus's own DataCoord builds one index a second, and compacts two segments in ten.
 MANY_SEGMENTS = {"indexNode.scheduler.buildParallel": 32, "dataCoord.compaction.check.interval": 1}
 
-# Dropped segments are deleted within seconds. Only the test starts compactions, so it knows which segments exist.
-QUICK_GC = {
-    "dataCoord.gc.interval": 2,
-    "dataCoord.gc.dropTolerance": 3,
-    "dataCoord.compaction.enableAutoCompaction": False,
-}
-
-# Dropped segments stay, and a growing segment gets its first binlogs after 3,000 rows.
-FIXTURE = {"dataCoord.compaction.enableAutoCompaction": False, "dataNode.segment.insertBufSize": 128 * 1024}
+# Only the test starts compactions, so it knows which segments exist.
+MANUAL_COMPACTION = {"dataCoord.compaction.enableAutoCompaction": False}
+KNOWN_SEGMENTS = {**MANY_SEGMENTS, **MANUAL_COMPACTION}
+# Dropped segments are deleted within seconds.
+QUICK_GC = {**MANUAL_COMPACTION, "dataCoord.gc.interval": 2, "dataCoord.gc.dropTolerance": 3}
+# A growing segment gets its first binlogs after 3,000 rows.
+SMALL_BUFFERS = {"dataNode.segment.insertBufSize": 128 * 1024}
 
 STALLED = {
     f"stalled-{store.name}-{members}": Setup(
@@ -87,7 +85,10 @@ SETUPS = {
         FOLLOW,
         replica_settings={**QUICK_GC, "quorate.gc.condemnGrace": 1},
     ),
-    "doctor-fixture": Setup("Milvus on etcd, recorded", Etcd, STANDALONE, False, {**MANY_SEGMENTS, **FIXTURE}, 1),
+    "doctor-restarts": Setup("Milvus on etcd, restarted after damage", Etcd, STANDALONE, False, KNOWN_SEGMENTS, 1),
+    "doctor-fixture": Setup(
+        "Milvus on etcd, recorded", Etcd, STANDALONE, False, {**KNOWN_SEGMENTS, **SMALL_BUFFERS}, 1
+    ),
     "etcd": Setup("Milvus on etcd", Etcd, STANDALONE, False, {}),
     "datacoords": Setup(
         "a cluster of Milvus with its own two DataCoords",

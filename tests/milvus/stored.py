@@ -10,13 +10,24 @@ from polling import until
 from stores import ETCD, PATIENCE
 
 ROOT = "by-dev/meta/"
+# The prefix that also includes the bounds of IDs and timestamps.
+EVERYTHING = "../"
 COLLECTIONS = "root-coord/database/collection-info/"
+FIELDS = "root-coord/fields/"
+PARTITIONS = "root-coord/partitions/"
+# Precedes the name of a RootCoord key in each of its versions.
+HISTORY = "snapshots/"
 SEGMENTS = "datacoord-meta/s/"
 BINLOGS = "datacoord-meta/binlog/"
+STATSLOGS = "datacoord-meta/statslog/"
+DELTALOGS = "datacoord-meta/deltalog/"
 CHECKPOINTS = "datacoord-meta/channel-cp/"
+REMOVALS = "datacoord-meta/channel-removal/"
 WATCHES = "channelwatch/"
 INDEXES = "field-index/"
 BUILDS = "segment-index/"
+LOADS = "querycoord-collection-loadinfo/"
+REPLICAS = "querycoord-replica/"
 # RootCoord's timestamp bound, in big-endian Unix nanoseconds. The doctor takes it as the current time.
 CLOCK = "../kv/gid/timestamp"
 # RootCoord writes this value instead of deleting a key.
@@ -71,10 +82,10 @@ class Metadata:
 
     def entries(self, prefix=""):
         """All keys with a prefix, at one revision."""
-        start = (ROOT + prefix).encode()
+        start = (posixpath.dirname(ROOT[:-1]) + "/" if prefix == EVERYTHING else ROOT + prefix).encode()
         found = self.request("kv/range", key=encoded(start), range_end=encoded(start + b"\xff"))
         return {
-            decoded(each["key"]).decode().removeprefix(ROOT): Entry(
+            posixpath.relpath(decoded(each["key"]).decode(), ROOT): Entry(
                 decoded(each.get("value", "")), int(each["mod_revision"]), each.get("lease")
             )
             for each in found.get("kvs", [])
@@ -99,8 +110,9 @@ class Metadata:
         return int(self.request("kv/range", key="AA==")["header"]["revision"])
 
     def collection_key(self, collection):
-        (key,) = (key for key in self.values(COLLECTIONS) if key.endswith(f"/{collection}"))
-        return key
+        """A collection that has moved also has a tombstone in its former database."""
+        values = self.values(COLLECTIONS)
+        return min((key for key in values if key.endswith(f"/{collection}")), key=lambda key: values[key] == TOMBSTONE)
 
     def has_all_checkpoints(self):
         channels = {posixpath.basename(key) for key in self.values(WATCHES)}

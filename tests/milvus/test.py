@@ -17,6 +17,7 @@ import network
 from backup import back_up_and_restore
 from doctor import examine_datacoord, examine_milvus
 from doctor_fixture import record
+from doctor_restarts import confirm_severities
 from faults import OF_DATA_NODE, OF_DATACOORD, of_leader
 from handoff import delete_before_handoff
 from lost_disks import lose_disks
@@ -42,7 +43,7 @@ PARTS = ["store", "standalone", "secured", "cluster", *TAKEOVERS, "backup", "han
 PARTS += [name + S3 for name in ("standalone", "cluster", "takeover", "backup")]
 LOST_DISKS = ["lost-disks", "lost-disks-store"]
 PARTS += [name + S3 for name in LOST_DISKS]
-PARTS += ["doctor", "doctor-etcd" + S3, "doctor-datacoord"]
+PARTS += ["doctor", "doctor-etcd" + S3, "doctor-datacoord", "doctor-restarts"]
 PARTS += ["stalled-disks", "store-faults", "standalone-faults", "cluster-faults"]
 PARTS += [*host_loss.PARTS, "host-loss-own-clients"]
 # Steps that run only when they are asked for. They show that the recorded answers are right.
@@ -175,6 +176,7 @@ def run_parts(options, folder):
     uses["secured"] = lambda *both: use_secured(*both, options.minutes)
     uses.update(dict.fromkeys(["doctor", "doctor-etcd"], lambda *both: examine_milvus(options.quorate, *both)))
     uses["doctor-datacoord"] = lambda *both: examine_datacoord(options.quorate, *both)
+    uses["doctor-restarts"] = lambda *both: confirm_severities(options.quorate, *both)
     uses["doctor-fixture"] = record
     for name in PARTS + MORE_PARTS:
         setup = name.removesuffix(S3)

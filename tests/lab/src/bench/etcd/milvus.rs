@@ -155,33 +155,38 @@ async fn measure(target: &Target, binary: &Path, segments: u32) -> Result<Side> 
         calm_p99_ms,
         busy_p99_ms,
     };
+    quorate_runtime::stderr::tell!(
+        "the doctor took {:.1} s and {:.0} MB",
+        doctor.seconds,
+        doctor.memory_mb
+    );
     Ok(Side { listing, doctor })
 }
 
 async fn fill(target: &Target, segments: u32) -> Result<()> {
     let client = KvClient::new(open(&target.endpoints[0]).await?);
-    let batches = stream::iter(0..segments).chunks(SEGMENTS_AT_ONCE);
-    let writes = batches.map(|numbers| {
-        let puts = numbers
-            .into_iter()
-            .flat_map(layout::segment_keys)
-            .map(|(key, value)| RequestOp {
+    let numbers = stream::iter(0..segments).chunks(SEGMENTS_AT_ONCE);
+    let batches = numbers.map(|it| it.into_iter().flat_map(layout::segment_keys).collect());
+    let writes = stream::iter(layout::catalog_keys())
+        .chain(batches)
+        .map(|keys| {
+            let puts = keys.into_iter().map(|(key, value)| RequestOp {
                 request: Some(request_op::Request::RequestPut(PutRequest {
                     key: key.into(),
                     value: value.into(),
                     ..PutRequest::default()
                 })),
             });
-        let request = TxnRequest {
-            success: puts.collect(),
-            ..TxnRequest::default()
-        };
-        let client = &client;
-        retried(move || {
-            let (mut client, request) = (client.clone(), request.clone());
-            async move { client.txn(request).await.map(drop) }
-        })
-    });
+            let request = TxnRequest {
+                success: puts.collect(),
+                ..TxnRequest::default()
+            };
+            let client = &client;
+            retried(move || {
+                let (mut client, request) = (client.clone(), request.clone());
+                async move { client.txn(request).await.map(drop) }
+            })
+        });
     Ok(writes.buffer_unordered(WRITERS).try_collect().await?)
 }
 

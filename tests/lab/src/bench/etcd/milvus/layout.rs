@@ -2,8 +2,15 @@
 
 use prost::Message;
 use quorate_rpc::proto::milvus::common::{IndexState, SegmentState};
-use quorate_rpc::proto::milvus::data::{Binlog, FieldBinlog, SegmentInfo};
+use quorate_rpc::proto::milvus::data::{
+    Binlog, ChannelWatchInfo, FieldBinlog, SegmentInfo, VchannelInfo,
+};
+use quorate_rpc::proto::milvus::etcd::{
+    CollectionInfo, DatabaseInfo, DatabaseState, PartitionInfo,
+};
+use quorate_rpc::proto::milvus::index::{FieldIndex, IndexInfo, SegmentIndex};
 use quorate_rpc::proto::milvus::msg::MsgPosition;
+use quorate_rpc::proto::milvus::schema::{CollectionSchema, DataType, FieldSchema};
 
 /// Milvus's IDs and timestamps are about this large.
 const FIRST_ID: i64 = 470_000_000_000_000_000;
@@ -13,29 +20,138 @@ const COLLECTIONS: u32 = 32;
 /// Keys per segment.
 pub(super) const KEYS: u64 = 7;
 const ROOT: &str = "by-dev/meta";
+const DATABASE_ID: i64 = 1;
+const PRIMARY_KEY: i64 = 100;
+const VECTOR: i64 = 101;
+const FIELDS: [(i64, &str, DataType); 4] = [
+    (0, "RowID", DataType::Int64),
+    (1, "Timestamp", DataType::Int64),
+    (PRIMARY_KEY, "id", DataType::Int64),
+    (VECTOR, "vector", DataType::FloatVector),
+];
 
-/// The fields of `milvus.proto.etcd.CollectionInfo` that matter here.
-#[derive(Message)]
-struct CollectionInfo {
-    #[prost(int64, tag = "1")]
-    id: i64,
+/// Keys with their values.
+pub(super) type Keys = Vec<(String, Vec<u8>)>;
+
+fn entry(key: &str, value: &impl Message) -> (String, Vec<u8>) {
+    (format!("{ROOT}/{key}"), value.encode_to_vec())
 }
 
-/// The same for `milvus.proto.index.SegmentIndex`.
-#[derive(Message)]
-struct SegmentIndex {
-    #[prost(int64, tag = "1")]
-    collection_id: i64,
-    #[prost(int64, tag = "2")]
+/// A collection with one partition, one index and one channel.
+struct Collection {
+    id: i64,
     partition_id: i64,
-    #[prost(int64, tag = "3")]
-    segment_id: i64,
-    #[prost(int64, tag = "6")]
-    build_id: i64,
-    #[prost(int32, tag = "9")]
-    state: i32,
-    #[prost(string, repeated, tag = "11")]
-    files: Vec<String>,
+    index_id: i64,
+    channel: String,
+}
+
+impl Collection {
+    fn new(number: u32) -> Self {
+        let id = FIRST_ID + i64::from(number);
+        Self {
+            id,
+            partition_id: id + 1000,
+            index_id: id + 2000,
+            channel: format!("by-dev-rootcoord-dml_0_{id}v0"),
+        }
+    }
+
+    fn position(&self, id: i64) -> MsgPosition {
+        MsgPosition {
+            channel_name: self.channel.clone(),
+            msg_id: id.to_le_bytes().into(),
+            msg_group: format!("by-dev-dataNode-1-{}", self.channel),
+            timestamp: id.unsigned_abs(),
+        }
+    }
+
+    fn root_coord_keys(&self) -> Keys {
+        let (id, partition_id) = (self.id, self.partition_id);
+        let info = CollectionInfo {
+            id,
+            db_id: DATABASE_ID,
+            schema: Some(CollectionSchema {
+                name: format!("collection_{id}"),
+                ..CollectionSchema::default()
+            }),
+            virtual_channel_names: vec![self.channel.clone()],
+            ..CollectionInfo::default()
+        };
+        let partition = PartitionInfo {
+            collection_id: id,
+            partition_id,
+            partition_name: "_default".to_owned(),
+            ..PartitionInfo::default()
+        };
+        let mut keys = vec![
+            entry(
+                &format!("root-coord/database/collection-info/{DATABASE_ID}/{id}"),
+                &info,
+            ),
+            entry(
+                &format!("root-coord/partitions/{id}/{partition_id}"),
+                &partition,
+            ),
+        ];
+        keys.extend(FIELDS.map(|(field_id, name, data_type)| {
+            let field = FieldSchema {
+                field_id,
+                name: name.to_owned(),
+                is_primary_key: field_id == PRIMARY_KEY,
+                data_type: data_type.into(),
+                ..FieldSchema::default()
+            };
+            entry(&format!("root-coord/fields/{id}/{field_id}"), &field)
+        }));
+        keys
+    }
+
+    fn data_coord_keys(&self) -> Keys {
+        let (id, index_id, channel) = (self.id, self.index_id, &self.channel);
+        let index = FieldIndex {
+            index_info: Some(IndexInfo {
+                collection_id: id,
+                field_id: VECTOR,
+                index_name: "index".to_owned(),
+                index_id,
+                ..IndexInfo::default()
+            }),
+            ..FieldIndex::default()
+        };
+        let watch = ChannelWatchInfo {
+            vchan: Some(VchannelInfo {
+                collection_id: id,
+                channel_name: channel.clone(),
+                ..VchannelInfo::default()
+            }),
+            ..ChannelWatchInfo::default()
+        };
+        vec![
+            entry(&format!("field-index/{id}/{index_id}"), &index),
+            entry(&format!("channelwatch/1/{channel}"), &watch),
+            entry(
+                &format!("datacoord-meta/channel-cp/{channel}"),
+                &self.position(id),
+            ),
+        ]
+    }
+}
+
+/// The keys of the database, and those of each collection, without the segments.
+pub(super) fn catalog_keys() -> impl Iterator<Item = Keys> {
+    let database = DatabaseInfo {
+        id: DATABASE_ID,
+        name: "default".to_owned(),
+        state: DatabaseState::DatabaseCreated.into(),
+        ..DatabaseInfo::default()
+    };
+    let database = entry(
+        &format!("root-coord/database/db-info/{DATABASE_ID}"),
+        &database,
+    );
+    let collections = (0..COLLECTIONS).map(Collection::new);
+    std::iter::once(vec![database])
+        .chain(collections.map(|it| [it.root_coord_keys(), it.data_coord_keys()].concat()))
 }
 
 /// The prefixes that a starting coordinator lists. Together they have [`KEYS`] keys of each segment.
@@ -43,7 +159,7 @@ pub(super) fn listed_prefixes() -> Vec<String> {
     let of_collections = ["s", "binlog", "statslog", "deltalog"]
         .into_iter()
         .flat_map(|table| {
-            let ids = (0..COLLECTIONS).map(|number| FIRST_ID + i64::from(number));
+            let ids = (0..COLLECTIONS).map(|number| Collection::new(number).id);
             ids.map(move |id| format!("{ROOT}/datacoord-meta/{table}/{id}/"))
         });
     std::iter::once(format!("{ROOT}/segment-index/"))
@@ -51,30 +167,20 @@ pub(super) fn listed_prefixes() -> Vec<String> {
         .collect()
 }
 
-/// The keys and values of one segment, and of its collection if it is the first one there.
-pub(super) fn segment_keys(number: u32) -> Vec<(String, Vec<u8>)> {
-    let collection_id = FIRST_ID + i64::from(number % COLLECTIONS);
-    let (partition_id, id) = (collection_id + 1000, FIRST_ID + 10_000 + i64::from(number));
-    let (name, timestamp) = (
-        format!("{collection_id}/{partition_id}/{id}"),
-        id.unsigned_abs(),
-    );
-    let channel = format!("by-dev-rootcoord-dml_0_{collection_id}v0");
-    let position = MsgPosition {
-        channel_name: channel.clone(),
-        msg_id: id.to_le_bytes().into(),
-        msg_group: format!("by-dev-dataNode-1-{channel}"),
-        timestamp,
-    };
+pub(super) fn segment_keys(number: u32) -> Keys {
+    let collection = Collection::new(number % COLLECTIONS);
+    let (collection_id, partition_id) = (collection.id, collection.partition_id);
+    let id = FIRST_ID + 10_000 + i64::from(number);
+    let name = format!("{collection_id}/{partition_id}/{id}");
     let segment = SegmentInfo {
         id,
         collection_id,
         partition_id,
-        insert_channel: channel,
+        insert_channel: collection.channel.clone(),
         num_of_rows: ROWS,
         state: SegmentState::Flushed.into(),
-        start_position: Some(position.clone()),
-        dml_position: Some(position),
+        start_position: Some(collection.position(id)),
+        dml_position: Some(collection.position(id)),
         compaction_from: vec![id - (1 << 40), id - (2 << 40)],
         ..SegmentInfo::default()
     };
@@ -82,44 +188,28 @@ pub(super) fn segment_keys(number: u32) -> Vec<(String, Vec<u8>)> {
         collection_id,
         partition_id,
         segment_id: id,
+        index_id: collection.index_id,
         build_id: id,
         state: IndexState::Finished.into(),
-        files: vec!["HNSW".to_owned()],
+        index_file_keys: vec!["HNSW".to_owned()],
+        ..SegmentIndex::default()
     };
     let mut keys = vec![
-        (
-            format!("{ROOT}/datacoord-meta/s/{name}"),
-            segment.encode_to_vec(),
-        ),
-        (
-            format!("{ROOT}/segment-index/{name}/{id}"),
-            build.encode_to_vec(),
-        ),
+        entry(&format!("datacoord-meta/s/{name}"), &segment),
+        entry(&format!("segment-index/{name}/{id}"), &build),
     ];
-    for (table, field_id) in [
-        ("binlog", 0),
-        ("binlog", 1),
-        ("binlog", 100),
-        ("binlog", 101),
-        ("statslog", 100),
-    ] {
+    let logs = FIELDS.map(|(field_id, ..)| ("binlog", field_id));
+    for (table, field_id) in logs.into_iter().chain([("statslog", PRIMARY_KEY)]) {
         let binlogs = vec![Binlog {
             entries_num: ROWS,
-            timestamp_from: timestamp,
-            timestamp_to: timestamp,
+            timestamp_from: id.unsigned_abs(),
+            timestamp_to: id.unsigned_abs(),
             log_size: 1 << 20,
             log_id: id,
             ..Binlog::default()
         }];
-        let logs = FieldBinlog { field_id, binlogs };
-        keys.push((
-            format!("{ROOT}/datacoord-meta/{table}/{name}/{field_id}"),
-            logs.encode_to_vec(),
-        ));
-    }
-    if number < COLLECTIONS {
-        let key = format!("{ROOT}/root-coord/database/collection-info/1/{collection_id}");
-        keys.push((key, CollectionInfo { id: collection_id }.encode_to_vec()));
+        let key = format!("datacoord-meta/{table}/{name}/{field_id}");
+        keys.push(entry(&key, &FieldBinlog { field_id, binlogs }));
     }
     keys
 }

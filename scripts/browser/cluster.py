@@ -37,8 +37,9 @@ class Cluster:
     def start_replica(self, replica: int, *options: str) -> None:
         ports = enumerate(("client", "peer", "health", "etcd"))
         settings = [f"--set=quorate.listen.{name}={self.address(replica, offset)}" for offset, name in ports]
-        self.start(f"replica-{replica}", "server", f"--data-dir={self.directory}/scenario-{replica}", *settings, *options,
-                   "--set=quorate.peer.insecure=true", f"--set=quorate.objectStore.url={self.directory}/scenario-objects")
+        self.start(f"replica-{replica}", "server", f"--data-dir={self.directory}/scenario-{replica}", *settings,
+                   "--set=quorate.peer.insecure=true", f"--set=quorate.objectStore.url={self.directory}/scenario-objects",
+                   *options)
 
     def start_data_node(self, node: int) -> None:
         self.start(f"node-{node}", "datanode", f"--endpoints={self.endpoints}", f"--listen={self.address(1, 99 + node)}",

@@ -19,7 +19,8 @@ def add_session(cluster: Cluster, role: str, server_id: int) -> None:
 
 def milvus_nodes(page: Page, cluster: Cluster) -> None:
     """an index node is not counted or named as a data node, and the advice is to start Milvus's data node"""
-    cluster.form([REPLICA], "--set=quorate.milvus.rootPath=by-dev")
+    objects = f"--set=quorate.objectStore.url={cluster.directory}/scenario-milvus-objects"
+    cluster.form([REPLICA], "--set=quorate.milvus.rootPath=by-dev", objects)
     cluster.until_serving([REPLICA])
     add_session(cluster, "indexnode", 2)
     page.go(f"http://{cluster.address(REPLICA)}/")

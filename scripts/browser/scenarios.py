@@ -194,7 +194,7 @@ def no_quorum(page: Page, cluster: Cluster) -> None:
 def failing_backup(page: Page, cluster: Cluster) -> None:
     """a backup that fails is in every replica's verdict and on the Doctor page"""
     until_tile(page, "Replicas", "3 of 3")
-    expect_absent(page, "Backup")
+    expect_absent(page, "Backup lag", "Backup verified", "Backup:")
     target = pathlib.Path(cluster.directory, "scenario-backup")
     target.touch()
     for replica in REPLICAS:

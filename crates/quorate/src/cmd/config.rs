@@ -18,7 +18,7 @@ use crate::error::CliError;
 
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum Command {
-    /// Validate a replica's configuration or a milvus.yaml, and list settings that have no effect
+    /// Validate a replica's configuration or Milvus's milvus.yaml, and list settings that have no effect
     Check(CheckArgs),
     /// Show each setting's value and source, and whether changing it requires a restart
     Show(ShowArgs),

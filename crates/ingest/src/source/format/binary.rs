@@ -143,7 +143,7 @@ fn raw_vectors(head: &[u8], length: u64) -> Option<Binary> {
         let bytes = head.get(usize::try_from(at).ok()?..)?.first_chunk()?;
         Some(u64::from(u32::from_le_bytes(*bytes)))
     };
-    let (first, second) = (number(0)?, number(4)?);
+    let first = number(0)?;
     // Each row begins with the dimension.
     let has_rows_of = |width: u64| {
         let row = 4 + first * width;
@@ -159,6 +159,7 @@ fn raw_vectors(head: &[u8], length: u64) -> Option<Binary> {
         return Some(("a file of raw vectors (.fvecs or .ivecs)", Matrix("", read)));
     }
     // The file begins with the number of rows and the dimension.
+    let second = number(4)?;
     let is_fbin = first > 0 && (1..=DIM_MAX).contains(&second) && length == 8 + first * second * 4;
     let read = "v = np.fromfile(f, 'f4', offset=8).reshape(np.fromfile(f, 'i4', 2)); ";
     is_fbin.then_some(("a file of raw vectors (.fbin)", Matrix("", read)))

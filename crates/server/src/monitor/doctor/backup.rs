@@ -48,7 +48,7 @@ pub(super) async fn examine(
             time_text(at_ms)
         ));
     } else {
-        let text = "quorate.snapshot.target is not set, and `quorate snapshot save` has not run in the last 7 days \
+        let text = "quorate.snapshot.target is not set, and no snapshot was saved in the last 7 days \
                     (etcdctl's snapshots are not recorded)";
         response.findings.extend(NO_BACKUP.found([text.to_owned()]));
     }

@@ -369,7 +369,7 @@ impl Coordinator {
     }
 }
 
-pub(super) fn find<'a>(state: &'a State, name: &str, id: i64) -> Option<&'a Arc<CollectionRow>> {
+pub(crate) fn find<'a>(state: &'a State, name: &str, id: i64) -> Option<&'a Arc<CollectionRow>> {
     if name.is_empty() {
         state.live_collection(CollectionId(id))
     } else {

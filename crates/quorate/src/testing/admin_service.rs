@@ -32,6 +32,7 @@ pub(super) fn serving(replica: FakeServer<State>, index: usize) -> FakeServer<St
         .on(|state, _: admin::ListRunningOutRequest| {
             Ok(admin::ListRunningOutResponse {
                 running_out: state.running_out.clone(),
+                ..Default::default()
             })
         })
         .on(|_, _: admin::DiagnoseRequest| {
@@ -131,6 +132,7 @@ fn with_nodes(replica: FakeServer<State>) -> FakeServer<State> {
             Ok(admin::UndrainNodeResponse {})
         })
         .on(move |_, _: admin::CountClockJumpRequest| Ok(admin::CountClockJumpResponse { jump_ms }))
+        .on(move |_, _: admin::HoldClockJumpRequest| Ok(admin::HoldClockJumpResponse { jump_ms }))
         .on(move |_, _: admin::TakeBackClockJumpRequest| {
             Ok(admin::TakeBackClockJumpResponse { jump_ms })
         })
@@ -295,6 +297,7 @@ fn list_events(request: &admin::ListEventsRequest) -> admin::ListEventsResponse 
         events: events.collect(),
         more: false,
         next: 2,
+        leaders: Vec::new(),
     }
 }
 

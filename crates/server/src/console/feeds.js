@@ -37,18 +37,19 @@ export const feed = (path, fields, seconds) => ({
 export const events = (kinds, seconds) => ({ key: `events of ${kinds}`, seconds, load: last => follow(kinds, last) });
 
 async function follow(kinds, last) {
-  const fields = { kinds: kinds.join(), limit: EVENTS_MAX };
+  const fields = { kinds: kinds.join(), limit: EVENTS_MAX, with_leaders: kinds.includes('leader') };
   // An action's event gets its outcome later, so unfinished ones are read again.
   const unfinished = last?.list.findLast(
     ({ outcome, at }) => outcome === 'started' && Date.now() - msOf(at) < ACTION_MS_MAX,
   );
   const from = unfinished?.number ?? last?.next;
-  const { events: list, more, next } = await read('events', last ? { ...fields, from } : fields);
+  const { events: list, more, next, leaders = [] } = await read('events', last ? { ...fields, from } : fields);
   // The state is a restored one, or more has happened than fits into an answer.
   if (last && ((Number(next) < last.next && link.stale === null) || more)) return follow(kinds);
   const all = [...list, ...(last?.list ?? []).filter(({ number }) => number < from)];
   return {
     list: all.slice(0, EVENTS_MAX),
+    leaders,
     next: Math.max(Number(next), last?.next ?? 0),
     more: more || (last?.more ?? false),
   };

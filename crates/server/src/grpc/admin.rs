@@ -36,6 +36,7 @@ service! {
         coordinator.drain_node(admin::DrainNodeRequest) -> admin::DrainNodeResponse;
         coordinator.undrain_node(admin::UndrainNodeRequest) -> admin::UndrainNodeResponse;
         admin.count_clock_jump(admin::CountClockJumpRequest) -> admin::CountClockJumpResponse;
+        admin.hold_clock_jump(admin::HoldClockJumpRequest) -> admin::HoldClockJumpResponse;
         admin.take_back_clock_jump(admin::TakeBackClockJumpRequest) -> admin::TakeBackClockJumpResponse;
         coordinator.list_compactions(admin::ListCompactionsRequest, consistency) -> admin::ListCompactionsResponse;
         coordinator.plan_compactions(admin::PlanCompactionsRequest) -> admin::PlanCompactionsResponse;

@@ -151,7 +151,7 @@ fn alarms(host: &Host, replica: &Replica, replicas: &[ReplicaState]) -> Vec<Find
                 | Alarm::BackupUnverified => Critical,
                 _ => Warning,
             },
-            text: &format!("the alarm {name} is active"),
+            text: &format!("the {name} alarm is active"),
             advice: &format!(
                 "Follow the message, or look up {name} in troubleshooting.md of the manual"
             ),

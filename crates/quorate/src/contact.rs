@@ -145,6 +145,10 @@ impl Target {
         };
         let reply = error.rejection().map(found::classify);
         Err(match reply {
+            // etcd rejects a login in the same way as a replica.
+            Some(Reply::Rejected(_)) if self.client.login().is_some() => {
+                survey.await.explain(self, error)
+            }
             Some(Reply::Served | Reply::Rejected(_)) if error.exit() == Exit::Failed => error,
             // One wrong endpoint has failed the command, even if the others are right.
             Some(Reply::Port(..) | Reply::LacksMethod | Reply::OtherService | Reply::NotGrpc) => {

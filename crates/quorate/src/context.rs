@@ -235,6 +235,11 @@ impl Context {
         &self.target
     }
 
+    /// Has no effect after the first time.
+    pub(crate) fn set_target(&self, target: Target) {
+        let _ = self.target.set(target);
+    }
+
     /// Client addresses as given.
     pub fn endpoints(&self) -> &[String] {
         &self.endpoints
@@ -439,7 +444,7 @@ impl Context {
         self.client_for(Need::Cluster, options)
     }
 
-    /// Has the endpoints of a server diagnosed, which connects to them without a client of this context.
+    /// Enables the diagnosis for a server, which connects to the endpoints without a client of this context.
     pub(crate) fn diagnose_as(
         &self,
         need: Need,
@@ -459,8 +464,7 @@ impl Context {
 
     fn client_for(&self, need: Need, options: ClientOptions) -> Result<Client, CliError> {
         let client = Client::new(self.endpoints.clone(), options.clone())?;
-        // Only the first client counts.
-        let _ = self.target.set(Target {
+        self.set_target(Target {
             need,
             option: self.option,
             client: client.clone(),

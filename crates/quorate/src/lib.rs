@@ -113,9 +113,10 @@ async fn run(args: cli::Args, release: Release) -> ExitCode {
         Ok(result) => result,
         Err(_) => {
             if quiet_for_long {
+                let used = context.target().get().map(|it| it.client.endpoints());
                 quorate_runtime::stderr::tell!(
                     "still waiting for {} (up to {:?}) …",
-                    context.endpoints().join(", "),
+                    used.as_deref().unwrap_or(context.endpoints()).join(", "),
                     context.timeout()
                 );
             }

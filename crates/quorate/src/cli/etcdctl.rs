@@ -120,7 +120,6 @@ pub(super) fn unsupported(option: &str) -> Option<&'static str> {
         }
         "--debug" => "set QUORATE_LOG=debug for a log",
         "--hex" => "bytes that are not printable are always written as \\xNN",
-        "--cluster" => "all members are found without it",
         _ => return None,
     })
 }

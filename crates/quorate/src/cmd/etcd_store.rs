@@ -97,7 +97,8 @@ impl EtcdAccess {
         }
     }
 
-    /// A client of the etcd cluster at the endpoints that the user wrote in `option`.
+    /// A client of the etcd cluster at the endpoints that the user wrote in `option`. Fails if they or the TLS options
+    /// are a mistake.
     pub(super) async fn connect(
         &self,
         option: &'static str,
@@ -106,12 +107,14 @@ impl EtcdAccess {
     ) -> Result<EtcdStore, CliError> {
         let connect_timeout = ChannelOptions::default().connect_timeout;
         let access = (self.files(), self.login()?);
-        Self::open(access, (option, given), (timeout, connect_timeout)).await
+        let target = Self::target(access, (option, given), (timeout, connect_timeout))?;
+        target.check().await?;
+        Ok(EtcdStore::of_other_cluster(&target))
     }
 
-    /// Like [`connect`](Self::connect), for a command that uses no Quorate cluster. etcdctl's options then apply to
-    /// etcd, too.
-    pub(super) async fn connect_from(
+    /// A client for a command that uses no Quorate cluster. etcdctl's options then apply to etcd, too, and the command's
+    /// diagnosis probes etcd.
+    pub(super) fn connect_from(
         &self,
         context: &Context,
         from: &[String],
@@ -122,20 +125,18 @@ impl EtcdAccess {
         };
         let etcdctl = context.etcdctl();
         let timeouts = (context.timeout(), etcdctl.connect_timeout());
-        Self::open(
-            (etcdctl.tls_or(&self.files()), login),
-            ("--from", from),
-            timeouts,
-        )
-        .await
+        let access = (etcdctl.tls_or(&self.files()), login);
+        let target = Self::target(access, ("--from", from), timeouts)?;
+        let store = EtcdStore::of_other_cluster(&target);
+        context.set_target(target);
+        Ok(store)
     }
 
-    /// Fails if the endpoints or the TLS options are a mistake.
-    async fn open(
+    fn target(
         (files, login): (TlsFiles, Option<Login>),
         (option, given): (&'static str, &[String]),
         (timeout, connect_timeout): (Duration, Duration),
-    ) -> Result<EtcdStore, CliError> {
+    ) -> Result<Target, CliError> {
         let is_https = |text: &String| text.trim().starts_with("https://");
         if files.is_empty() && given.iter().any(is_https) {
             let problem = "an endpoint uses https://, but no CA certificate is configured";
@@ -170,16 +171,11 @@ impl EtcdAccess {
             },
             ..ClientOptions::default()
         };
-        let target = Target {
+        Ok(Target {
             need: Need::Etcd,
             option,
             client: Client::new(endpoints, options.clone())?,
             options,
-        };
-        target.check().await?;
-        Ok(EtcdStore {
-            is_other_cluster: true,
-            ..EtcdStore::new(target.client, timeout)
         })
     }
 }
@@ -227,6 +223,13 @@ impl EtcdStore {
             timeout,
             turn,
             is_other_cluster: false,
+        }
+    }
+
+    fn of_other_cluster(target: &Target) -> Self {
+        Self {
+            is_other_cluster: true,
+            ..Self::new(target.client.clone(), target.options.deadline)
         }
     }
 

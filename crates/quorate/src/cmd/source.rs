@@ -60,7 +60,7 @@ impl Source {
             }
             ([], Some(path)) => blocking(move || open_file(&path)).await.map(Some),
             (from, None) => {
-                let store = self.etcd.connect_from(context, from).await?;
+                let store = self.etcd.connect_from(context, from)?;
                 Ok(Some(OpenSource {
                     name: format!("etcd at {}", store.endpoints().join(",")),
                     keys: Arc::new(SourceKeys::Live(store)),

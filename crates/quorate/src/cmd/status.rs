@@ -24,6 +24,9 @@ pub(crate) struct Args {
     /// Exit with code 0 if the cluster is serving, even if alarms are active
     #[arg(long)]
     serving: bool,
+    /// Accepted as in etcdctl; all members are always shown
+    #[arg(long = "cluster", hide = true)]
+    _cluster: bool,
 }
 
 /// How long one replica may take to answer.
@@ -673,7 +676,15 @@ mod tests {
         assert_eq!(answer.exit, Some(Exit::Attention));
         let attention = answer.json["attention"].as_array().unwrap();
         assert_eq!(attention.len(), 1, "{attention:?}");
-        let serves = run(&context, Args { serving: true }).await.unwrap();
+        let serves = run(
+            &context,
+            Args {
+                serving: true,
+                ..Args::default()
+            },
+        )
+        .await
+        .unwrap();
         assert_eq!(serves.exit, None);
         let replicas = answer.json["replicas"].as_array().unwrap();
         assert_eq!(replicas.len(), 3);

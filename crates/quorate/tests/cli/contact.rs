@@ -2,14 +2,17 @@
 
 mod servers;
 
+use std::io::{Read, Write};
+use std::net::TcpStream;
 use std::path::Path;
 use std::process::Output;
 use std::time::Duration;
 
 use futures::{StreamExt, stream};
+use quorate_local_cluster::Cluster;
 
 use crate::commands::{COMMANDS, arguments, quorate};
-use servers::{Servers, free_address};
+use servers::{Servers, free_address, options};
 
 /// The `--timeout` for mistakes. It is longer than [`PATIENCE`], so a command that retries a mistake fails the test.
 const TIMEOUT: &str = "600";
@@ -316,7 +319,7 @@ async fn commands_that_read_from_etcd_advise_their_own_options() {
         .with(etcdctl + " --dial-timeout 30s");
     let status = (
         "status".to_owned(),
-        "endpoint status --command-timeout 5m -w json".to_owned(),
+        "endpoint status --cluster --command-timeout 5m -w json".to_owned(),
     );
     check_all(&[case], &[&commands[..2], &[status]].concat(), |_, _| true).await;
 
@@ -338,6 +341,23 @@ async fn commands_that_read_from_etcd_advise_their_own_options() {
         text.contains("is the health port") && !text.contains("DOWN"),
         "{text}"
     );
+}
+
+#[tokio::test]
+async fn a_port_serves_the_metrics_or_says_where_they_are() {
+    let cluster = Cluster::start(options(0)).await.unwrap();
+    let ports = cluster.ports(0);
+    for (port, says) in [
+        (ports.etcd(), "# HELP"),
+        (ports.client, "use the health port"),
+        (ports.peer, "use the health port"),
+    ] {
+        let (mut tcp, mut page) = (TcpStream::connect(port).unwrap(), String::new());
+        tcp.set_read_timeout(Some(PATIENCE)).unwrap();
+        tcp.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").unwrap();
+        tcp.read_to_string(&mut page).unwrap();
+        assert!(page.contains(says), "{page}");
+    }
 }
 
 #[test]

@@ -79,7 +79,7 @@ async fn until_listening(address: std::net::SocketAddr) {
     until("the port is open", connect).await;
 }
 
-fn options(data_nodes: usize) -> Options {
+pub(super) fn options(data_nodes: usize) -> Options {
     Options {
         binary: BINARY.into(),
         peer_tls: false,

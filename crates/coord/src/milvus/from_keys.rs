@@ -147,7 +147,11 @@ fn taken_build(told: &SegmentIndex) -> Result<pb::BuildRow, String> {
         Ok(IndexState::Finished) => pb::BuildRow {
             state: BuildState::Finished.into(),
             node_id,
-            files: told.index_file_keys.iter().map(whole).collect::<Result<_, _>>()?,
+            files: told
+                .index_file_keys
+                .iter()
+                .map(whole)
+                .collect::<Result<_, _>>()?,
             serialized_bytes: told.serialize_size,
             engine_version: Some(told.current_index_version),
             ..row

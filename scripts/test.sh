@@ -10,7 +10,8 @@ need libfaketime ls /usr/lib/*/faketime/libfaketimeMT.so.1
 install_missing test
 
 # What takes more than a minute alone. `make sim` and `make soak` cover the same ground in CI.
-slow='binary(simulation) or test(/^malformed_requests::/) or test(a_third_data_node_gets_a_hundred)
+slow='(binary(simulation) and not test(/^event_times::|after_a_weekend/))
+    or test(/^malformed_requests::/) or test(a_third_data_node_gets_a_hundred)
     or test(every_variant_of_every_mistake)'
 case ${1:-} in
 quick) filter="not ($slow)" ;;

@@ -226,7 +226,7 @@ impl Milvus {
         );
     }
 
-    /// Adds the sessions of these processes, and the other keys of a Milvus that has run.
+    /// Adds the sessions of these processes, and the other keys that Milvus writes when it runs.
     fn start(&mut self, version: &str, sessions: &[&str]) {
         for name in sessions {
             let value = serde_json::json!({ "ServerID": 1, "Address": "m:1", "Version": version });

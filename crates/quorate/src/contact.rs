@@ -37,7 +37,6 @@ pub(crate) enum Need {
     /// A replica's client port.
     Cluster,
     /// The same, with credentials for the role `node`. A data node would otherwise retry a rejection forever.
-    #[cfg_attr(not(feature = "reference"), expect(dead_code))]
     DataNode,
     /// A replica's port that accepts sidecars.
     Sidecar,

@@ -97,7 +97,7 @@ impl ObjectFindings {
         }
     }
 
-    /// Records a page of a check, whoever requested it. `next` is 0 for the last page.
+    /// Records a page of a check, the leader's own or an operator's. `next` is 0 for the last page.
     pub fn add_page(&self, after: i64, next: i64, now_ms: u64) {
         let mut covered = self.covered.lock();
         if after > *covered {

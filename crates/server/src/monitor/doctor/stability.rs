@@ -1,16 +1,15 @@
 //! Finds frequent elections and recent outages in the event history.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use quorate_coord::milvus::doctor::Severity::Warning;
 use quorate_coord::milvus::doctor::counted;
 use quorate_leadership::{ApiError, Consistency};
-use quorate_meta::Ts;
 use quorate_meta::model::EventKind;
 use quorate_meta::text::format_duration;
 use quorate_rpc::proto::quorate::admin::{Event, ListEventsRequest};
 use quorate_rpc::proto::quorate::doctor::Finding;
+use quorate_runtime::millis;
 
 use super::cause::{Cause, Election, Evidence, Explanation};
 use super::{Problem, time_text};
@@ -30,20 +29,14 @@ pub(super) async fn examine(
     replica: &Replica,
     consistency: Consistency,
 ) -> Result<Vec<Finding>, ApiError> {
-    let recent = async |kind: EventKind| {
-        let request = ListEventsRequest {
-            kinds: vec![kind.name().to_owned()],
-            since_seconds: PERIOD.as_secs(),
-            limit: u32::MAX,
-            ..Default::default()
-        };
-        let listed = replica.admin().list_events(request, false, consistency);
-        listed.await.map(|it| it.events)
+    let request = ListEventsRequest {
+        kinds: vec![EventKind::Replica.name().to_owned()],
+        since_seconds: PERIOD.as_secs(),
+        limit: u32::MAX,
+        ..Default::default()
     };
-    let (leaders, of_replicas) = (
-        recent(EventKind::Leader).await?,
-        recent(EventKind::Replica).await?,
-    );
+    let listed = replica.admin().list_events(request, false, consistency);
+    let of_replicas = listed.await?.events;
     let round_trips = network::peer_statuses(replica)
         .into_iter()
         .map(|it| it.round_trip_us);
@@ -53,36 +46,36 @@ pub(super) async fn examine(
         election_timeout: monitor.host.timing().election_min,
     };
     let members = replica.consensus().members().len();
-    let frequent = frequent_elections(&elections(replica, &leaders), members, &evidence);
+    let frequent = frequent_elections(&elections(replica), members, &evidence);
     Ok(frequent
         .into_iter()
         .chain(outages(&of_replicas, &evidence))
         .collect())
 }
 
-/// The elections of these events, newest first. A cluster's first leader replaces none, and is omitted.
-fn elections(replica: &Replica, events: &[Event]) -> Vec<Election> {
-    let times: BTreeMap<u64, u64> = events
-        .iter()
-        .map(|it| (it.number, Ts(it.at).ms()))
-        .collect();
+/// The elections of the last [`PERIOD`], newest first. A cluster's first leader replaces none, and is omitted.
+fn elections(replica: &Replica) -> Vec<Election> {
+    let since_ms = replica.node().clocks_ms().saturating_sub(millis(PERIOD));
     let state = replica.node().state();
-    let rows = state.events_of(EventKind::Leader).rev();
-    let election = rows
-        .filter(|(_, row)| row.of != 0)
-        .filter_map(|(number, row)| {
-            Some(Election {
-                at_ms: *times.get(&number)?,
+    let (mut elections, mut previous_at_ms) = (Vec::new(), 0);
+    for (_, row) in state.events_of(EventKind::Leader) {
+        let at_ms = row.time().ms();
+        if at_ms < since_ms {
+            continue;
+        }
+        if row.of != 0 {
+            elections.push(Election {
+                at_ms,
                 leader: row.id.unsigned_abs(),
                 previous: row.of.unsigned_abs(),
-                previous_at_ms: times
-                    .range(..number)
-                    .next_back()
-                    .map_or(0, |(_, at_ms)| *at_ms),
+                previous_at_ms,
                 transfer: row.text.clone(),
-            })
-        });
-    election.collect()
+            });
+        }
+        previous_at_ms = at_ms;
+    }
+    elections.reverse();
+    elections
 }
 
 fn frequent_elections(

@@ -46,7 +46,7 @@ DURATION ?= 10m
 FIGURES ?= $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/quorate/cost.json
 
 .DEFAULT_GOAL := help
-.PHONY: help setup build quorate replica lab program programs demo demo-selftest up soak sim dist dist-test test test-slow test-ci test-all lint-replica lint-fuzz docs test-store cluster-test alerts-test browser-test test-faults faults-setup jepsen jepsen-smoke jepsen-selftest jepsen-compare jepsen-calm jepsen-stalled jepsen-distance fuzz http2-test jepsen-setup etcd-diff etcd-selftest etcd-replay etcdctl-test etcd-clients-test kubernetes-test milvus-test check-wire descriptors bench-api bench-backup bench-capacity bench-compaction bench-cost bench-etcd bench-milvus bench-scale bench-sidecar bench-store fmt lint clean-data datacoord-replay milvus milvus-demo deployments-test etcd-command-test kubeadm-join-test
+.PHONY: help setup build quorate replica lab program programs demo demo-selftest up soak sim dist dist-test test test-slow test-ci test-all lint-replica lint-fuzz docs test-store cluster-test alerts-test browser-test test-faults faults-setup jepsen jepsen-smoke jepsen-selftest jepsen-compare jepsen-calm jepsen-stalled jepsen-distance fuzz http2-test jepsen-setup etcd-diff etcd-selftest etcd-replay etcdctl-test etcd-clients-test kubernetes-test milvus-test check-wire descriptors bench-api bench-backup bench-capacity bench-compaction bench-cost bench-etcd bench-large bench-milvus bench-scale bench-sidecar bench-store fmt lint clean-data datacoord-replay milvus milvus-demo deployments-test etcd-command-test kubeadm-join-test
 
 help: ## list the targets
 	@echo "make TARGET, where TARGET is one of"
@@ -248,6 +248,9 @@ bench-scale: lab ## fill three replicas with a million segments, and measure mem
 
 bench-etcd: lab ## benchmark the etcd API, alternating with etcd; KEYS=1000000 measures memory, restart and snapshot with that many keys; AUTH=1 the cost of authentication; DELETIONS=1 latency during a large deletion; CHURN=40 memory over that many minutes; SEGMENTS=800000 Milvus's startup listing, and the doctor
 	@etcd=$$(scripts/etcd.sh $(TARGET)) && $(LAB) bench etcd --etcd "$$etcd" $(if $(KEYS),--keys $(KEYS)) $(if $(AUTH),--auth) $(if $(DELETIONS),--deletions) $(if $(CHURN),--churn $(CHURN)) $(if $(SEGMENTS),--segments $(SEGMENTS))
+
+bench-large: lab ## fill three replicas with 10 GB, and measure updates, listings, restart, replacement, snapshot and restore: OPTIONS="--gigabytes 32 --replicas 1"
+	@$(LAB) bench large $(OPTIONS)
 
 bench-sidecar: lab ## measure the sidecar's latency and memory, and count its resets under load: OPTIONS="--seconds 600 --round-trip 200"
 	@$(LAB) bench sidecar $(OPTIONS)

@@ -17,7 +17,7 @@ use bytes::Bytes;
 use quorate_meta::command::{encode_entry, unfenced};
 use quorate_meta::{State, Ts, pb};
 use quorate_raft_store::{
-    DataDirIdentity, FORMAT_VERSION, MemDisk, Member, MemberId, Membership, Options, Payload,
+    DataDirIdentity, MemDisk, Member, MemberId, Membership, OLDEST_FORMAT, Options, Payload,
     Restore, RestoreError, SnapshotSummary,
 };
 use quorate_replica::MetaMachine;
@@ -244,7 +244,8 @@ impl Restoring {
         let machine = Arc::new(MetaMachine::new());
         machine.checks().disable();
         let identity = DataDirIdentity {
-            format_version: FORMAT_VERSION,
+            // The replica upgrades it if the restored feature level allows that.
+            format_version: OLDEST_FORMAT,
             cluster_id: plan.cluster_id.clone(),
             node_id: plan.node_id,
         };

@@ -32,6 +32,15 @@ pub struct BackupRetention {
     pub files_since_ms: Option<u64>,
 }
 
+/// Where the DataCoord's loops run.
+#[derive(Clone, Debug)]
+pub struct Runtimes {
+    /// Seals and flushes segments.
+    pub dispatch: Handle,
+    /// Runs all other loops.
+    pub background: Handle,
+}
+
 /// One replica's DataCoord.
 pub struct Coordinator {
     pub(crate) settings: watch::Sender<Arc<Settings>>,
@@ -51,8 +60,7 @@ pub struct Coordinator {
     pub(crate) watches: Arc<Semaphore>,
     /// Limits the running bulk inserts.
     pub(crate) imports: Arc<Semaphore>,
-    /// The runtime of the loops.
-    pub(crate) background: Handle,
+    pub(crate) runtimes: Runtimes,
 }
 
 impl Coordinator {

@@ -23,6 +23,6 @@ mod subsystem;
 mod testing;
 pub mod wire;
 
-pub use coordinator::{BackupRetention, Coordinator};
+pub use coordinator::{BackupRetention, Coordinator, Runtimes};
 pub use error::ApiError;
 pub use subsystem::Clients;

@@ -31,7 +31,13 @@ use crate::milvus;
 pub(crate) fn add_all(coordinator: &Arc<Coordinator>, scope: &Arc<Scope>, loops: &mut Loops) {
     macro_rules! add {
         ($name:literal, $run:expr) => {
-            loops.add_on(&coordinator.background, $name, coordinator, scope, $run)
+            loops.add_on(
+                &coordinator.runtimes.background,
+                $name,
+                coordinator,
+                scope,
+                $run,
+            )
         };
     }
     // For loops that change collection metadata. They pause during a Milvus metadata migration.
@@ -54,7 +60,15 @@ pub(crate) fn add_all(coordinator: &Arc<Coordinator>, scope: &Arc<Scope>, loops:
             ))
         };
     }
-    add_settled!("segments", segments::run);
+    // Flushes do not queue behind planning, or behind the requests of data nodes.
+    let flush = |coordinator, scope| run_settled(coordinator, scope, segments::run);
+    loops.add_on(
+        &coordinator.runtimes.dispatch,
+        "segments",
+        coordinator,
+        scope,
+        flush,
+    );
     add_settled!("channels", channels::run);
     add!("data-nodes", nodes::run);
     add!("data-nodes-reached", node_reachability::run);

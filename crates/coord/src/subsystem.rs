@@ -6,10 +6,10 @@ use arc_swap::ArcSwapOption;
 use quorate_admin::alarm::Alarms;
 use quorate_etcd_server::EtcdServer;
 use quorate_leadership::{Epoch, Loops, Node, Subsystem};
-use tokio::runtime::Handle;
+
 use tokio::sync::{Semaphore, watch};
 
-use crate::coordinator::{BackupRetention, Coordinator};
+use crate::coordinator::{BackupRetention, Coordinator, Runtimes};
 use crate::leader::Scope;
 use crate::loops;
 use crate::milvus::{MilvusNodes, RootCoord};
@@ -29,7 +29,7 @@ pub struct Clients {
 }
 
 impl Coordinator {
-    /// Creates the subsystem, which runs once it is passed to [`Node::start`]. Its loops run on `background`.
+    /// Creates the subsystem, which runs once it is passed to [`Node::start`].
     pub fn new(
         settings: Settings,
         node: Arc<Node>,
@@ -37,7 +37,7 @@ impl Coordinator {
         retention: Box<dyn Fn() -> BackupRetention + Send + Sync>,
         clients: Clients,
         alarms: Arc<Alarms>,
-        background: Handle,
+        runtimes: Runtimes,
     ) -> Arc<Self> {
         Arc::new_cyclic(|own| Self {
             settings: watch::Sender::new(Arc::new(settings)),
@@ -52,7 +52,7 @@ impl Coordinator {
             long_answers: Semaphore::new(LONG_ANSWERS_MAX),
             watches: Arc::new(Semaphore::new(WATCHES_MAX)),
             imports: Arc::new(Semaphore::new(BULK_INSERTS_MAX)),
-            background,
+            runtimes,
         })
     }
 }

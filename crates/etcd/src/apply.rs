@@ -146,7 +146,10 @@ fn carry_out(
         return Err(EtcdRefusal::NoSpace.into());
     }
     let answer = match command {
-        Command::Put(request) => Answer::Put(put::put(draft, request)?),
+        Command::Put(request) => {
+            draft.is_single_put = true;
+            Answer::Put(put::put(draft, request)?)
+        }
         Command::DeleteRange(request) => {
             let nothing = &mut Emptied::default();
             Answer::DeleteRange(delete::delete_range(draft, nothing, request)?)

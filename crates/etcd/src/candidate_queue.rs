@@ -67,7 +67,7 @@ impl CandidateQueue {
     pub fn update<'a>(
         &mut self,
         rows: &dyn Rows,
-        changed: impl Iterator<Item = &'a Bytes>,
+        changed: impl Iterator<Item = &'a [u8]>,
         revision: i64,
     ) -> io::Result<()> {
         let rows = VisibleRows::new(rows, &versions::head(rows)?)?;
@@ -78,9 +78,9 @@ impl CandidateQueue {
             if let Some((key, created)) = self.created.remove_entry(key) {
                 self.order.remove(&(created, key));
             }
-            if let Some(stored) = live(&rows, key)? {
-                // A copy, because the key may be a part of a large event.
-                self.insert(Bytes::copy_from_slice(key), stored.metadata.create_revision);
+            let key = Bytes::copy_from_slice(key);
+            if let Some(stored) = live(&rows, &key)? {
+                self.insert(key, stored.metadata.create_revision);
             }
         }
         self.revision = self.revision.max(revision);

@@ -41,6 +41,8 @@ pub(crate) struct Draft<'a> {
     /// The head with the changes.
     pub(crate) head: Head,
     pub(crate) layout: ValueLayout,
+    /// The command is one put, which reads nothing after its change.
+    pub(crate) is_single_put: bool,
     pub(crate) quotas: QuotaUsage,
     written_head: Head,
     /// The revision of the changes.
@@ -58,6 +60,7 @@ impl<'a> Draft<'a> {
             rows: OverlayRows::new(VisibleRows::new(rows, &head)?),
             head,
             layout: ValueLayout::default(),
+            is_single_put: false,
             quotas: QuotaUsage::read(rows, &head)?,
             written_head: head,
             revision: head.revision.saturating_add(1),
@@ -233,14 +236,13 @@ impl<'a> Draft<'a> {
     /// Writes a key as it was before this revision. Its row still exists.
     fn write_past(&mut self, old: &StoredKey) {
         let past = row_key::past(&old.key, old.metadata.mod_revision);
+        if let Some(row) = old.short_row() {
+            return self.rows.put(past, versions::until_row(row, self.revision));
+        }
         let live = row_key::live(&old.key);
-        let is_own = self.rows.has_changed(&live);
-        match (old.short_row(), old.row()) {
-            (Some(row), _) => self.rows.put(past, versions::until_row(row, self.revision)),
-            (None, Some(row)) if is_own => {
-                self.rows.put(past, versions::until_row(row, self.revision));
-            }
-            _ => self
+        match old.row().filter(|_| self.rows.has_changed(&live)) {
+            Some(row) => self.rows.put(past, versions::until_row(row, self.revision)),
+            None => self
                 .rows
                 .copy(past, live, versions::until_end(self.revision)),
         }
@@ -251,7 +253,9 @@ impl<'a> Draft<'a> {
         if self.head.revision != self.revision {
             self.head.revision = self.revision;
             // Reads of the past check how far the store is.
-            self.rows.put(row_key::head(), self.head.encode_to_vec());
+            if !self.is_single_put {
+                self.rows.put(row_key::head(), self.head.encode_to_vec());
+            }
         }
     }
 
@@ -353,24 +357,23 @@ impl ChangeRows {
         self.last.push(change);
         self.last_bytes += bytes;
         if self.last.len() == CHANGES_IN_ROW {
-            self.end_row();
+            let row = self.take_last();
+            self.full.push(row);
         }
     }
 
-    fn end_row(&mut self) {
+    fn take_last(&mut self) -> Vec<u8> {
         let row = Changes {
             at_ms: self.at_ms,
             changes: std::mem::take(&mut self.last),
             past_bytes: std::mem::take(&mut self.last_bytes),
         };
-        self.full.push(row.encode_to_vec());
+        row.encode_to_vec()
     }
 
-    fn finish(&mut self) -> Vec<Vec<u8>> {
-        if !self.last.is_empty() {
-            self.end_row();
-        }
-        std::mem::take(&mut self.full)
+    fn finish(mut self) -> impl Iterator<Item = Vec<u8>> {
+        let last = (!self.last.is_empty()).then(|| self.take_last());
+        self.full.into_iter().chain(last)
     }
 }
 

@@ -71,8 +71,20 @@ const END: [u8; 2] = [0, 0];
 /// Sorts behind all rows that begin with a key and its [`END`].
 const BEHIND_END: [u8; 2] = [0, 1];
 
+/// A row key from its parts. It has a spare byte, so that the store can add its own prefix without allocating.
+fn row(table: u8, parts: &[&[u8]]) -> Vec<u8> {
+    let bytes: usize = parts.iter().map(|part| part.len()).sum();
+    let mut row = Vec::with_capacity(2 + bytes);
+    row.push(table);
+    parts.iter().for_each(|part| row.extend_from_slice(part));
+    row
+}
+
+/// The key of [`head`], for reading.
+pub(crate) const HEAD_ROW: &[u8] = &[HEAD];
+
 pub(crate) fn head() -> Vec<u8> {
-    vec![HEAD]
+    row(HEAD, &[])
 }
 
 pub(crate) fn quotas() -> Vec<u8> {
@@ -84,7 +96,7 @@ pub(crate) fn auth() -> Vec<u8> {
 }
 
 pub(crate) fn live(key: &[u8]) -> Vec<u8> {
-    [&[LIVE][..], key].concat()
+    row(LIVE, &[key])
 }
 
 /// The key of a row of [`live`].
@@ -99,7 +111,8 @@ pub(crate) fn live_end() -> Vec<u8> {
 
 /// The bound before all versions of `key` and of the keys behind it.
 pub(crate) fn past_from(key: &[u8]) -> Vec<u8> {
-    let mut row = Vec::with_capacity(key.len() + 12);
+    let zeros = key.iter().filter(|byte| **byte == 0).count();
+    let mut row = Vec::with_capacity(key.len() + zeros + 12);
     row.push(PAST);
     for &byte in key {
         row.push(byte);
@@ -174,12 +187,15 @@ fn unescaped(bound: &[u8]) -> Vec<u8> {
 
 /// The bound before all rows of `revision`.
 pub(crate) fn changes_from(revision: i64) -> Vec<u8> {
-    [&[CHANGES][..], &revision.max(0).to_be_bytes()].concat()
+    row(CHANGES, &[&revision.max(0).to_be_bytes()])
 }
 
 /// `part`: counted from 0.
 pub(crate) fn changes(revision: i64, part: u32) -> Vec<u8> {
-    [&changes_from(revision)[..], &part.to_be_bytes()].concat()
+    row(
+        CHANGES,
+        &[&revision.max(0).to_be_bytes(), &part.to_be_bytes()],
+    )
 }
 
 /// The bound behind all revisions.
@@ -264,7 +280,7 @@ pub(crate) fn tombstone_number(row: &[u8]) -> Option<(i64, u32)> {
 
 /// A value that has a row of its own.
 pub(crate) fn value(number: u64) -> Vec<u8> {
-    [&[VALUES][..], &number.to_be_bytes()].concat()
+    row(VALUES, &[&number.to_be_bytes()])
 }
 
 /// Bounds of all values that have rows of their own.

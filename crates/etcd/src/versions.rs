@@ -21,7 +21,7 @@ const LEASED_AT_ONCE: usize = if cfg!(test) { 3 } else { 1000 };
 
 /// The head of the store. The revision of an empty one is 1.
 pub fn head(rows: &dyn Rows) -> io::Result<Head> {
-    let mut head: Head = match rows.get(&row_key::head())? {
+    let mut head: Head = match rows.get(row_key::HEAD_ROW)? {
         Some(row) => decode(&row[..])?,
         None => Head::default(),
     };
@@ -224,23 +224,27 @@ pub(crate) fn encode(kv: &KeyValue, apart: Option<u64>, imported: i64) -> Vec<u8
         imported,
         ..KeyMetadata::default()
     };
-    let mut row = without_key.encode_to_vec();
-    row.extend(rest.encode_to_vec());
+    let mut row = Vec::with_capacity(without_key.encoded_len() + rest.encoded_len());
+    without_key.encode_raw(&mut row);
+    rest.encode_raw(&mut row);
     row
 }
 
 /// The row of a version that the revision `until` has replaced, made from its present row.
 pub(crate) fn until_row(row: &[u8], until: i64) -> Vec<u8> {
-    [row, &until_end(until)].concat()
-}
-
-/// The bytes that [`until_row`] appends.
-pub(crate) fn until_end(until: i64) -> Vec<u8> {
     let until = KeyMetadata {
         until,
         ..KeyMetadata::default()
     };
-    until.encode_to_vec()
+    let mut past = Vec::with_capacity(row.len() + until.encoded_len());
+    past.extend_from_slice(row);
+    until.encode_raw(&mut past);
+    past
+}
+
+/// The bytes that [`until_row`] appends.
+pub(crate) fn until_end(until: i64) -> Vec<u8> {
+    until_row(&[], until)
 }
 
 /// A present key.

@@ -2,6 +2,8 @@
 //!
 //! Invariant: the encoding matches etcd's messages byte for byte, so the part that all watches share must come last.
 
+use std::ops::Range;
+
 use bytes::{Buf, BufMut, Bytes};
 use prost::encoding::{self, DecodeContext, WireType};
 use prost::{DecodeError, Message};
@@ -10,6 +12,8 @@ use crate::api::WatchResponse;
 use crate::pb::mvccpb::Event;
 use crate::pb::mvccpb::event::EventType;
 
+/// Number of `KeyValue.key`, its first field.
+const KEY: u32 = 1;
 /// Number of `Event.prev_kv`, its last field.
 const PREVIOUS: u32 = 3;
 /// Number of `WatchResponse.events`, its last field.
@@ -18,7 +22,8 @@ const EVENTS: u32 = 11;
 /// An encoded event, with all that watches choose by. Copies share its bytes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EncodedEvent {
-    key: Bytes,
+    /// Where the key is in `bytes`.
+    key: Range<usize>,
     revision: i64,
     is_delete: bool,
     bytes: Bytes,
@@ -33,19 +38,25 @@ impl EncodedEvent {
         let previous = previous.map_or(0, |kv| encoding::message::encoded_len(PREVIOUS, kv));
         let bytes = event.encode_to_vec();
         let kv = event.kv.as_ref();
-        let key = kv.map_or(&[][..], |kv| &kv.key[..]);
+        // The key is the first field of `kv`, which is the last field before `prev_kv`.
+        let previous_at = bytes.len() - previous;
+        let key = kv.filter(|kv| !kv.key.is_empty()).map_or(0..0, |kv| {
+            let start = previous_at - kv.encoded_len();
+            let end = start + encoding::bytes::encoded_len(KEY, &kv.key);
+            end - kv.key.len()..end
+        });
         Self {
-            key: Bytes::copy_from_slice(key),
+            key,
             revision: kv.map_or(0, |kv| kv.mod_revision),
             is_delete: event.r#type == i32::from(EventType::Delete),
-            previous_at: bytes.len() - previous,
+            previous_at,
             bytes: bytes.into(),
         }
     }
 
     /// The changed key.
-    pub fn key(&self) -> &Bytes {
-        &self.key
+    pub fn key(&self) -> &[u8] {
+        &self.bytes[self.key.clone()]
     }
 
     /// The revision that changed it.

@@ -1,5 +1,6 @@
 //! The request body that a service reads.
 
+use std::collections::VecDeque;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
@@ -11,6 +12,9 @@ use parking_lot::Mutex;
 
 use crate::link::{Link, Part};
 use crate::reason::Reason;
+
+/// A buffer of this size does not grow any more, because that would copy its content.
+const PIECE_BYTES: usize = 8 << 10;
 
 /// Why a request has no end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -144,6 +148,8 @@ pub(crate) struct Incoming {
 
 #[derive(Debug, Default)]
 struct State {
+    /// Pieces that are full, before `data`.
+    pieces: VecDeque<Bytes>,
     data: BytesMut,
     end: Option<End>,
     reader: Option<Waker>,
@@ -151,6 +157,13 @@ struct State {
     read: usize,
     /// Nobody reads any more.
     is_dropped: bool,
+}
+
+impl State {
+    fn next_piece(&mut self) -> Option<Bytes> {
+        let full = self.pieces.pop_front();
+        full.or_else(|| (!self.data.is_empty()).then(|| self.data.split().freeze()))
+    }
 }
 
 #[derive(Debug)]
@@ -178,6 +191,11 @@ impl Incoming {
     pub(crate) fn add(&self, bytes: &[u8]) -> bool {
         let mut state = self.state.lock();
         if !state.is_dropped {
+            let room = state.data.capacity() - state.data.len();
+            if room < bytes.len() && state.data.len() >= PIECE_BYTES {
+                let piece = std::mem::take(&mut state.data).freeze();
+                state.pieces.push_back(piece);
+            }
             state.data.extend_from_slice(bytes);
         }
         let reader = state.reader.take();
@@ -213,7 +231,7 @@ impl Incoming {
 
     fn is_read(&self) -> bool {
         let state = self.state.lock();
-        state.data.is_empty() && matches!(state.end, Some(End::Reached))
+        state.pieces.is_empty() && state.data.is_empty() && matches!(state.end, Some(End::Reached))
     }
 }
 
@@ -223,8 +241,7 @@ impl Reader {
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, BodyError>>> {
         let mut state = self.incoming.state.lock();
-        if !state.data.is_empty() {
-            let data = state.data.split().freeze();
+        if let Some(data) = state.next_piece() {
             state.read += data.len();
             // What has ended needs no more room.
             let is_told = state.end.is_none() && state.read >= self.incoming.told_bytes;
@@ -270,7 +287,9 @@ impl Drop for Reader {
     fn drop(&mut self) {
         let mut state = self.incoming.state.lock();
         state.is_dropped = true;
-        let unread = std::mem::take(&mut state.data).len();
+        let pieces = std::mem::take(&mut state.pieces);
+        let unread =
+            std::mem::take(&mut state.data).len() + pieces.iter().map(Bytes::len).sum::<usize>();
         drop(state);
         self.link.note_read(unread);
     }

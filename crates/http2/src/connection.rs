@@ -31,8 +31,11 @@ use crate::stream::{Arrived, Rest, Room, Running};
 
 /// Room for what one read brings. It grows for longer frames.
 const READ_BYTES: usize = 16 << 10;
-/// Reads in one turn. Other connections are next then.
+/// It also doubles, up to this size, while reads fill it.
+const READ_BYTES_MAX: usize = 256 << 10;
+/// Reads and bytes in one turn. Other connections are next then.
 const READS_MAX: usize = 16;
+const TURN_BYTES: usize = 1 << 20;
 /// While so much waits to be written, nothing more is read: what comes may cause still more.
 const UNWRITTEN_BYTES_MAX: usize = 1 << 20;
 /// How long a client has to read why the connection ends.
@@ -201,29 +204,39 @@ where
     /// Reads what has come, and handles it. Ready when the client has closed the connection.
     fn read(&mut self, cx: &mut Context<'_>) -> Result<Poll<()>, ConnectionError> {
         self.reads_later = false;
+        let (mut room, mut turn_bytes) = (READ_BYTES, 0);
         for _ in 0..READS_MAX {
             if self.protocol.output.len() > UNWRITTEN_BYTES_MAX {
                 self.reads_later = true;
                 return Ok(Poll::Pending);
             }
-            // An empty buffer starts over, so small requests touch only its first page.
-            if self.input.is_empty() || self.input.capacity() - self.input.len() < READ_BYTES / 4 {
-                self.input.reserve(READ_BYTES);
+
+            if self.input.is_empty() || self.input.capacity() - self.input.len() < room / 4 {
+                self.input.reserve(room);
             }
             let Poll::Ready(read) = pin!(self.io.read_buf(&mut self.input)).poll(cx) else {
-                if self.input.is_empty() && self.input.capacity() > READ_BYTES {
+                // Thousands of idle connections would each keep a buffer.
+                if self.input.is_empty() {
                     self.input = BytesMut::new();
                 }
                 return Ok(Poll::Pending);
             };
-            if read? == 0 {
+            let read = read?;
+            if read == 0 {
                 return Ok(Poll::Ready(()));
+            }
+            if self.input.len() == self.input.capacity() {
+                room = READ_BYTES_MAX.min(room * 2);
             }
             let now = Instant::now();
             if let Some(alive) = &mut self.alive {
                 alive.hear(now);
             }
             self.take_input(now).map_err(refused)?;
+            turn_bytes += read;
+            if turn_bytes >= TURN_BYTES {
+                break;
+            }
         }
         cx.waker().wake_by_ref();
         Ok(Poll::Pending)
@@ -245,19 +258,13 @@ where
     }
 
     fn begin_calls(&mut self) {
-        if self.protocol.arrived.is_empty() {
-            return;
-        }
-        let mut arrived = std::mem::take(&mut self.protocol.arrived);
-        for call in arrived.drain(..) {
+        for call in std::mem::take(&mut self.protocol.arrived) {
             if call.is_given_up {
                 self.link.note_read(call.body.len());
             } else {
                 self.begin(call);
             }
         }
-        // The list keeps its room.
-        self.protocol.arrived = arrived;
     }
 
     fn begin(&mut self, call: Arrived) {

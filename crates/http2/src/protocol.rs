@@ -27,7 +27,7 @@ use crate::stream::{Arrived, Rest, Stream};
 /// Streams that are remembered after their end. What was on its way to them is no mistake.
 const ENDED_MAX: usize = 256;
 /// Room that a connection's lists keep after a burst of calls. There may be thousands of connections.
-pub(crate) const KEPT_CALLS_MAX: usize = 32;
+pub(crate) const KEPT_CALLS_MAX: usize = 8;
 /// The answer to this ping shows that the client knows of the connection's end.
 const LAST_PING: &[u8; 8] = b"the end?";
 /// Any other ping asks for a sign of life.
@@ -159,7 +159,6 @@ impl Protocol {
 
     /// Gives back the memory that a burst of calls took.
     pub(crate) fn shrink(&mut self) {
-        self.arrived.shrink_to(KEPT_CALLS_MAX);
         let room = self.streams.len().saturating_mul(4);
         self.streams.shrink_to(room.max(KEPT_CALLS_MAX));
     }

@@ -137,8 +137,8 @@ impl Node {
 
     /// The index of the last log entry that this replica has applied.
     pub fn applied_index(&self) -> u64 {
-        let applied = self.consensus.store().applied();
-        applied.log_id.map_or(0, |id| id.index)
+        let applied = self.consensus.store().applied_log_id();
+        applied.map_or(0, |id| id.index)
     }
 
     /// The proposer, for commands that need no epoch.
@@ -256,12 +256,15 @@ impl Node {
 
 impl Leadership for Node {
     fn leader(&self) -> LeaderLocation {
+        if self.consensus.leader_id() == Some(self.consensus.node_id()) {
+            return match self.is_leading() {
+                true => LeaderLocation::Here,
+                // This replica was elected, but is not serving yet or has lost contact with its quorum.
+                false => LeaderLocation::Unknown,
+            };
+        }
         match self.consensus.leader() {
-            // This replica was elected, but is not serving yet or has lost contact with its quorum.
-            Some((id, _)) if id == self.consensus.node_id() && !self.is_leading() => {
-                LeaderLocation::Unknown
-            }
-            Some((id, _)) if id == self.consensus.node_id() => LeaderLocation::Here,
+            Some((id, _)) if id == self.consensus.node_id() => LeaderLocation::Unknown,
             // Raft keeps reporting the old leader until a new one is elected, so check that it is still in contact.
             Some((id, member)) if self.consensus.follows_leader() => {
                 LeaderLocation::There(Leader {

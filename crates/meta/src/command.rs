@@ -1,7 +1,8 @@
 //! Commands in log entries: encoding, outcomes and entry size limits.
 
 use bytes::Bytes;
-use prost::Message;
+use prost::encoding::{DecodeContext, decode_key, skip_field};
+use prost::{DecodeError, Message};
 
 use crate::decide::RejectReason;
 use crate::feature::{self, Unsupported};
@@ -66,8 +67,45 @@ pub fn entry_wall_ms(bytes: &[u8]) -> Option<u64> {
 /// # Errors
 /// Malformed bytes, or a command or feature level this release does not know.
 pub fn decode_entry(bytes: &[u8]) -> Result<pb::Entry, EntryError> {
-    let entry =
-        pb::Entry::decode(bytes).map_err(|error| EntryError::Malformed(error.to_string()))?;
+    check_entry(pb::Entry::decode(bytes))
+}
+
+/// Like [`decode_entry`], but etcd commands share `bytes` instead of copying their values. Other commands are copied,
+/// because the state keeps parts of them, which would keep the whole entry in memory.
+///
+/// # Errors
+/// See [`decode_entry`].
+pub fn decode_shared_entry(bytes: &Bytes) -> Result<pb::Entry, EntryError> {
+    let decode = |part: Bytes| match is_etcd(&part) {
+        true => pb::Stamped::decode(part),
+        false => pb::Stamped::decode(&part[..]),
+    };
+    check_entry(pb::EntryParts::decode(bytes.clone()).and_then(|parts| {
+        let mut commands = Vec::with_capacity(parts.commands.len());
+        for part in parts.commands {
+            commands.push(decode(part)?);
+        }
+        let wall_ms = parts.wall_ms;
+        Ok(pb::Entry { commands, wall_ms })
+    }))
+}
+
+/// Whether an encoded [`pb::Stamped`] has an etcd command.
+fn is_etcd(mut stamped: &[u8]) -> bool {
+    const ETCD: u32 = 120;
+    while let Ok((number, kind)) = decode_key(&mut stamped) {
+        if number == ETCD {
+            return true;
+        }
+        if skip_field(kind, number, &mut stamped, DecodeContext::default()).is_err() {
+            break;
+        }
+    }
+    false
+}
+
+fn check_entry(entry: Result<pb::Entry, DecodeError>) -> Result<pb::Entry, EntryError> {
+    let entry = entry.map_err(|error| EntryError::Malformed(error.to_string()))?;
     for stamped in &entry.commands {
         match &stamped.command {
             None => return Err(EntryError::UnknownCommand),
@@ -134,9 +172,9 @@ pub fn encode_outcomes(outcomes: &[CommandOutcome]) -> Bytes {
 }
 
 /// Decodes the outcomes of an entry's commands. `None`: the bytes are something else.
-pub fn decode_outcomes(bytes: &[u8]) -> Option<Vec<CommandOutcome>> {
+pub fn decode_outcomes(bytes: &Bytes) -> Option<Vec<CommandOutcome>> {
     use pb::outcome::Outcome as Kind;
-    pb::Outcomes::decode(bytes)
+    pb::Outcomes::decode(bytes.clone())
         .ok()?
         .outcomes
         .into_iter()

@@ -140,6 +140,9 @@ pub const STORED_TIMES: u32 = 7;
 /// Level 7: an operator can hold a clock jump, and can undo a long one after later short ones.
 pub const HELD_JUMPS: u32 = 7;
 
+/// Level 7: replicas upgrade their data directories to format 7, which has entry files and blob files.
+pub const VALUE_FILES: u32 = 7;
+
 /// A level that only a newer release supports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(

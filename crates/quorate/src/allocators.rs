@@ -8,13 +8,16 @@ use std::io;
 use std::os::unix::process::CommandExt;
 use std::process::Command;
 
-const SETTINGS: [(&str, &str); 2] = [
+const SETTINGS: [(&str, &str); 3] = [
     // RocksDB uses glibc, where memory that is freed in one arena serves no other. Many threads read blocks into the
     // cache, so in time each arena would grow to the size of the whole cache.
     ("MALLOC_ARENA_MAX", "1"),
     // Each thread has pages of its own in mimalloc, most of them nearly empty. Huge pages would make all of that
     // resident.
     ("MIMALLOC_ALLOW_THP", "0"),
+    // Milliseconds until freed pages return to the kernel. With the default of 10, the buffers of large values are
+    // faulted in again and again, which takes a fifth of the CPU time.
+    ("MIMALLOC_PURGE_DELAY", "100"),
 ];
 /// Marks the second start. glibc may remove its own variable for a program with capabilities.
 const RESTARTED: &str = "_QUORATE_RESTARTED";

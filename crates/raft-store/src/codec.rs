@@ -223,7 +223,17 @@ pub fn encode_append_request(request: &AppendEntriesRequest<TypeConfig>) -> Byte
 
 /// Decodes what a leader appends on a follower.
 pub fn decode_append_request(bytes: &[u8]) -> Result<AppendEntriesRequest<TypeConfig>> {
-    let request = proto::AppendEntriesRequest::decode(bytes)?;
+    get_append_request(proto::AppendEntriesRequest::decode(bytes)?)
+}
+
+/// Like [`decode_append_request`], without copying the payloads: they share `bytes`.
+pub fn decode_shared_append_request(bytes: Bytes) -> Result<AppendEntriesRequest<TypeConfig>> {
+    get_append_request(proto::AppendEntriesRequest::decode(bytes)?)
+}
+
+fn get_append_request(
+    request: proto::AppendEntriesRequest,
+) -> Result<AppendEntriesRequest<TypeConfig>> {
     Ok(AppendEntriesRequest {
         vote: get_vote(request.vote)?,
         prev_log_id: get_opt_id(request.prev_log_id),

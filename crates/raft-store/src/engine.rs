@@ -1,5 +1,5 @@
 //! The key-value engine interface behind the log and the state, and its two implementations: RocksDB for production and
-//! memory for the deterministic simulation. Besides databases, a volume holds blocks: small files written in place.
+//! memory for the deterministic simulation. Besides databases, a volume holds blocks: plain files.
 //!
 //! Invariants: a batch is atomic; a synced write also makes every earlier write to the same database durable; a view is
 //! immutable.
@@ -54,7 +54,7 @@ impl BatchOp {
     }
 
     /// The only key that it changes; none for a range.
-    fn key(&self) -> Option<&[u8]> {
+    pub(crate) fn key(&self) -> Option<&[u8]> {
         match self {
             BatchOp::Put { key, .. } | BatchOp::Delete { key } => Some(key),
             BatchOp::DeleteRange { .. } => None,
@@ -122,7 +122,12 @@ pub trait Engine: Send + Sync {
     /// Rewrites the tables of a range without its deleted rows, and returns when that is done.
     fn rewrite_range(&self, _from: &[u8], _to: &[u8]) {}
 
-    /// Bytes of its tables, and of the rows that are only in the write-ahead log.
+    /// Starts to write the newest format, after [`Volume::upgrade`].
+    fn upgrade(&self) -> io::Result<()> {
+        Ok(())
+    }
+
+    /// Bytes of its files, and of the rows that are not flushed yet.
     fn disk_bytes(&self) -> u64 {
         0
     }
@@ -133,16 +138,19 @@ pub trait Engine: Send + Sync {
     }
 }
 
-/// A small file of fixed size that is written in place.
+/// A file that is written in place, or appended to.
 pub(crate) trait Block: Send + Sync {
-    /// Its first bytes: at most `limit`, fewer if it is shorter.
-    fn read(&self, limit: usize) -> io::Result<Vec<u8>>;
+    /// The bytes from `offset` on: at most `limit`, fewer if it is shorter.
+    fn read(&self, offset: u64, limit: usize) -> io::Result<Vec<u8>>;
 
     /// Overwrites the bytes from `offset` on.
     fn write(&self, offset: u64, bytes: &[u8]) -> io::Result<()>;
 
     /// Makes every earlier write durable.
     fn sync(&self) -> io::Result<()>;
+
+    /// Makes the next read come from the disk instead of the page cache.
+    fn drop_cache(&self) {}
 }
 
 /// Where databases live, by name (`log`, `state/3`, `snapshots/...`).
@@ -161,6 +169,18 @@ pub(crate) trait Volume: Send + Sync {
 
     /// Opens a block that exists.
     fn open_block(&self, name: &str) -> io::Result<Arc<dyn Block>>;
+
+    /// The names of the blocks in `folder`, among which may be other files.
+    fn list_blocks(&self, folder: &str) -> io::Result<Vec<String>>;
+
+    /// Removes a block.
+    fn remove_block(&self, name: &str) -> io::Result<()>;
+
+    /// Whether it has the newest format.
+    fn is_upgraded(&self) -> bool;
+
+    /// Durably marks it as a volume of the newest format.
+    fn upgrade(&self) -> io::Result<()>;
 
     /// Opens a database for writing, making it if it is missing.
     fn open(&self, name: &str) -> io::Result<Arc<dyn Engine>>;

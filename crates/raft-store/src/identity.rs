@@ -1,7 +1,8 @@
 //! A data directory: the identity of the member that owns it, and the lock that limits it to one process.
 //!
 //! Invariants: an empty directory has no identity and gets one only from [`DataDir::init`]; a directory with an
-//! identity has a durability marker; an identity never changes; a directory in a newer format is not modified.
+//! identity has a durability marker; only the format of an identity changes; a directory in a newer format is not
+//! modified.
 
 use std::fs::{self, DirBuilder, File, Permissions, TryLockError};
 use std::io;
@@ -21,11 +22,12 @@ const LOCK: &str = "LOCK";
 /// Marks a folder for as long as it is being filled from a snapshot.
 const RESTORING: &str = "RESTORING";
 
-/// The format this release writes, and the newest it reads. Those before 6 were never released; members
-/// that went on from folders of both would differ, or find no witness they can read.
-pub const FORMAT_VERSION: u32 = 6;
-/// The oldest format this release reads.
-const OLDEST_FORMAT: u32 = 6;
+/// The newest format. It stores large values only once in the log and once in the state, and the state has no
+/// write-ahead log. Earlier releases cannot open it.
+pub const FORMAT_VERSION: u32 = 7;
+/// The oldest format that this release reads and writes. Every release can open it.
+/// [`StateStore::upgrade_format`](crate::StateStore::upgrade_format) converts it.
+pub const OLDEST_FORMAT: u32 = 6;
 
 /// Who a data folder belongs to.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -205,7 +207,7 @@ impl DataDir {
         &self.path
     }
 
-    /// Whose folder this is; `None` for an empty one.
+    /// The identity that the directory had when it was opened or initialized; `None` for an empty one.
     pub fn identity(&self) -> Option<DataDirIdentity> {
         self.identity
             .lock()
@@ -224,10 +226,7 @@ impl DataDir {
         let path = self.path.join(witness::NAME);
         replace_file(&path, &witness::empty_witness())
             .map_err(|source| DataDirError::Io { path, source })?;
-        let path = self.path.join(IDENTITY);
-        let bytes = serde_json::to_vec_pretty(&identity)
-            .map_err(|e| DataDirError::Damaged(path.clone(), e))?;
-        replace_file(&path, &bytes).map_err(|source| DataDirError::Io { path, source })?;
+        write_identity(&self.path, &identity)?;
         *held = Some(identity);
         Ok(())
     }
@@ -344,4 +343,26 @@ fn read_identity(folder: &Path) -> Result<Option<DataDirIdentity>, DataDirError>
     let version: Version = serde_json::from_slice(&bytes).map_err(damaged)?;
     check_format(folder, version.format_version)?;
     serde_json::from_slice(&bytes).map(Some).map_err(damaged)
+}
+
+fn write_identity(directory: &Path, identity: &DataDirIdentity) -> Result<(), DataDirError> {
+    let path = directory.join(IDENTITY);
+    let bytes =
+        serde_json::to_vec_pretty(identity).map_err(|e| DataDirError::Damaged(path.clone(), e))?;
+    replace_file(&path, &bytes).map_err(|source| DataDirError::Io { path, source })
+}
+
+/// Whether a directory has the newest format. So does a scratch directory, which has no identity.
+pub(crate) fn is_upgraded(directory: &Path) -> bool {
+    !directory.join(IDENTITY).exists()
+        || read_identity(directory)
+            .is_ok_and(|found| found.is_some_and(|it| it.format_version == FORMAT_VERSION))
+}
+
+/// Marks a directory as one of the newest format. Its files need no conversion.
+pub(crate) fn upgrade(directory: &Path) -> Result<(), DataDirError> {
+    let mut identity = read_identity(directory)?
+        .ok_or_else(|| DataDirError::NotInitialised(directory.to_owned()))?;
+    identity.format_version = FORMAT_VERSION;
+    write_identity(directory, &identity)
 }

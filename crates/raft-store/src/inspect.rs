@@ -6,15 +6,16 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
+use crate::engine::overlay::OverlayEngine;
 use crate::engine::rocks::RocksVolume;
 use crate::engine::{ReadView, ScrubError, ScrubThrottle, Volume, scrub_at_rest};
 use crate::identity::{DataDir, DataDirError, DataDirIdentity};
-use crate::log::OpenedLog;
+use crate::log::{CommittedEntries, OpenedLog};
 use crate::state::database::Database;
 use crate::state::tables::MachineView;
 use crate::state::{self, AppliedState};
 use crate::types::{LogId, Vote};
-use crate::{LogStats, OpenError, Options, StateHash, log, refuse};
+use crate::{LogStats, OpenError, Options, StateHash, StateMachine, StateStore, log, refuse};
 
 /// What the log of a member holds.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -33,12 +34,14 @@ pub struct LogReport {
 pub struct Inspection {
     identity: DataDirIdentity,
     log: Result<LogReport, OpenError>,
+    committed: Option<CommittedEntries>,
     state: Arc<Database>,
     applied: AppliedState,
 }
 
 impl Inspection {
-    /// Opens the folder of a member that has stopped.
+    /// Opens the directory of a member that has stopped. After a crash, the state is that of its last flush; see
+    /// [`replay`](Self::replay).
     ///
     /// # Errors
     /// It is in use, of no member, or its state cannot be read. A log that does not check is no error
@@ -51,7 +54,9 @@ impl Inspection {
         let options = Options::default();
         let volume: Arc<dyn Volume> =
             Arc::new(RocksVolume::open_existing(path, &options, dir.lock()));
-        let log = OpenedLog::open_read_only(&*volume, &options)
+        let log = OpenedLog::open_read_only(&volume, &options);
+        let committed = log.as_ref().ok().map(OpenedLog::committed);
+        let log = log
             .map(|log| log.report())
             .map_err(|refused| refuse(&*volume, refused.name, refused.source));
         let of_state = |source| refuse(&*volume, state::NAME, source);
@@ -63,9 +68,27 @@ impl Inspection {
         Ok(Self {
             identity,
             log,
+            committed,
             state,
             applied,
         })
+    }
+
+    /// Applies the committed entries that the state lacks, in memory. `machine` is loaded only if there are some.
+    ///
+    /// # Errors
+    /// The state cannot be read, or an entry cannot be applied.
+    pub fn replay<M: StateMachine>(mut self, machine: Arc<M>) -> Result<Self, OpenError> {
+        let committed = self.committed.take();
+        if let Some(committed) = committed.filter(|it| it.follow(self.applied.index())) {
+            self.state = self
+                .state
+                .with_engine(|under| Arc::new(OverlayEngine::new(under, Vec::new())));
+            let replayed = StateStore::over(self.state.clone(), machine)
+                .and_then(|state| committed.replay(&state).map(|()| state.applied()));
+            self.applied = replayed.map_err(OpenError::io(state::NAME))?;
+        }
+        Ok(self)
     }
 
     /// Whose folder it is.

@@ -33,7 +33,7 @@ pub use engine::{
     BatchOp, EachRow, Engine, MemDisk, ReadView, ScrubError, ScrubThrottle, ViewTask,
     background_pace, scan_changed,
 };
-pub use identity::{DataDir, DataDirError, DataDirIdentity, FORMAT_VERSION};
+pub use identity::{DataDir, DataDirError, DataDirIdentity, FORMAT_VERSION, OLDEST_FORMAT};
 pub use inspect::{Inspection, LogReport, scrub};
 pub use log::{LogMonitor, LogStats, LogStore, SyncTimes, WriterMode};
 pub use machine::{AppliedEntry, Commit, RowChange, StateMachine};
@@ -72,7 +72,7 @@ pub struct Options {
     pub log_queue_bytes: usize,
     /// Entries read from the log at once for a follower.
     pub log_read_bytes: usize,
-    /// One write buffer of a database; each has two.
+    /// One write buffer of a database; each has two. With large values, those of the state grow eightfold.
     pub write_buffer_bytes: usize,
     /// Cache of blocks read, shared by all databases.
     pub block_cache_bytes: usize,
@@ -137,7 +137,8 @@ impl OpenError {
     }
 }
 
-/// Opens log and state of a folder that has an identity, and loads `machine`.
+/// Opens the log and the state of a directory that has an identity, loads `machine`, and applies the entries that are
+/// known to be committed.
 pub fn open<M: StateMachine>(
     dir: &DataDir,
     machine: Arc<M>,
@@ -201,12 +202,17 @@ fn open_volume<M: StateMachine>(
     if let Some(purged) = opened.purged() {
         recover(&state, purged, of_state)?;
     }
+    let committed = opened.committed();
     let log = LogStore::start(opened, mode, options, state.applied().log_id)
         .map_err(|source| refuse(&*place, log::NAME, source))?;
     // A log that was shorter than the state resumes after it, and lacks entries that a follower may need.
     if let Some(purged) = log.state().last_purged_log_id {
         recover(&state, purged, of_state)?;
     }
+    // An entry that cannot be applied may only need a newer release.
+    committed
+        .replay(&state)
+        .map_err(OpenError::io(state::NAME))?;
     Ok((log, state))
 }
 
@@ -219,7 +225,7 @@ fn open_both<M: StateMachine>(
 ) -> Result<(log::OpenedLog, StateStore<M>), OpenError> {
     let place = volume.clone();
     let log = || {
-        let opened = log::OpenedLog::open(&*place, options);
+        let opened = log::OpenedLog::open(&place, options);
         opened.map_err(|refused| refuse(&*place, refused.name, refused.source))
     };
     // A new log is made before the state: a volume that has a state and no log counts as one that lost its log.

@@ -3,7 +3,9 @@
 
 mod batch;
 mod codec;
+mod files;
 mod load;
+mod reader;
 mod store;
 mod syncs;
 mod tail;
@@ -11,7 +13,7 @@ mod tail;
 mod tests;
 mod writer;
 
-pub(crate) use load::{NAME, OpenedLog};
+pub(crate) use load::{CommittedEntries, NAME, OpenedLog};
 pub use store::{LogMonitor, LogStore};
 pub use syncs::SyncTimes;
 pub use tail::LogStats;

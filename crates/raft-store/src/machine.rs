@@ -16,7 +16,7 @@ use crate::codec;
 use crate::engine::{BatchOp, ReadView, ViewTask, sort_by_key};
 use crate::state::database::Database;
 use crate::state::tables;
-use crate::state::{AppliedState, StateMark, StateShared, Stored};
+use crate::state::{AppliedState, Position, StateMark, StateShared, Stored};
 use crate::types::{LogId, Membership, StoredMembership};
 
 use digest::EntryDigest;
@@ -116,7 +116,7 @@ struct Copies {
 pub struct Commit<'a> {
     db: &'a Arc<Database>,
     shared: &'a StateShared,
-    applied: AppliedState,
+    applied: Position,
     pending: Vec<BatchOp>,
     dirty: bool,
     expected: VecDeque<LogId>,
@@ -128,11 +128,7 @@ pub struct Commit<'a> {
 }
 
 impl<'a> Commit<'a> {
-    pub(crate) fn new(
-        db: &'a Arc<Database>,
-        shared: &'a StateShared,
-        applied: AppliedState,
-    ) -> Self {
+    pub(crate) fn new(db: &'a Arc<Database>, shared: &'a StateShared, applied: Position) -> Self {
         Self {
             db,
             shared,
@@ -282,7 +278,8 @@ impl<'a> Commit<'a> {
 
     /// Commits a membership.
     pub(crate) fn membership(&mut self, log_id: LogId, membership: Membership) {
-        self.applied = with_membership(&self.applied, log_id, membership);
+        let applied = with_membership(&self.applied.to_applied(), log_id, membership);
+        self.applied = Position::new(applied);
         self.committed(Bytes::new());
     }
 

@@ -4,6 +4,7 @@ pub(crate) mod database;
 mod flushed_rows;
 mod health;
 mod install;
+mod position;
 mod space;
 mod store;
 pub(crate) mod tables;
@@ -12,6 +13,7 @@ mod transfers;
 pub use flushed_rows::Stored;
 pub use health::StateMark;
 pub use install::StagedSnapshot;
+pub(crate) use position::Position;
 pub(crate) use store::StateShared;
 pub use store::{SnapshotBuilder, StateStore};
 pub use transfers::{SnapshotTransfer, SnapshotTransfers};
@@ -20,6 +22,9 @@ use crate::types::{LogId, SnapshotMeta, StoredMembership};
 
 /// Where everything of the state lies, but for its snapshots.
 pub(crate) const NAME: &str = "state";
+
+/// Bytes of entries after which a replay writes. Larger writes spend their time on page faults and cache misses.
+pub(crate) const REPLAY_BYTES: usize = 128 << 10;
 
 /// How far a state has been brought.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -28,7 +28,7 @@ pub enum Action {
     Checkpoint,
     /// A database or block is made, or opened for writing.
     Open,
-    /// A database is removed.
+    /// A database or block is removed.
     Remove,
     /// A database is renamed.
     Rename,
@@ -144,6 +144,23 @@ impl Volume for FaultyVolume {
         }))
     }
 
+    fn list_blocks(&self, folder: &str) -> io::Result<Vec<String>> {
+        self.inner.list_blocks(folder)
+    }
+
+    fn remove_block(&self, name: &str) -> io::Result<()> {
+        ask(&self.faults, Action::Remove, name)?;
+        self.inner.remove_block(name)
+    }
+
+    fn is_upgraded(&self) -> bool {
+        self.inner.is_upgraded()
+    }
+
+    fn upgrade(&self) -> io::Result<()> {
+        self.inner.upgrade()
+    }
+
     fn open(&self, name: &str) -> io::Result<Arc<dyn Engine>> {
         ask(&self.faults, Action::Open, name)?;
         Ok(self.engine(name, self.inner.open(name)?))
@@ -193,8 +210,8 @@ struct FaultyBlock {
 }
 
 impl Block for FaultyBlock {
-    fn read(&self, limit: usize) -> io::Result<Vec<u8>> {
-        self.inner.read(limit)
+    fn read(&self, offset: u64, limit: usize) -> io::Result<Vec<u8>> {
+        self.inner.read(offset, limit)
     }
 
     fn write(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
@@ -249,6 +266,10 @@ impl Engine for FaultyEngine {
     fn checkpoint(&self, name: &str) -> io::Result<()> {
         ask(&self.faults, Action::Checkpoint, name)?;
         self.inner.checkpoint(name)
+    }
+
+    fn upgrade(&self) -> io::Result<()> {
+        self.inner.upgrade()
     }
 
     fn compact_range(&self, from: Vec<u8>, to: Vec<u8>) {

@@ -17,8 +17,9 @@
 //! 3. Write the batch to the log atomically. The log is synced only when the marker would otherwise overwrite the only
 //!    durable copy of a batch ([`Witness::is_full`]).
 //!
-//! A group therefore costs one sync of a fixed-size file, and occasionally one of the log. A batch that is too large
-//! takes these steps:
+//! A group therefore costs one sync of a fixed-size file, and occasionally one of the log. If a batch is too large, its
+//! entries are first synced to an entry file, and the batch has only their places. A batch that is still too large, or
+//! one in a directory of format 6, takes these steps:
 //!
 //! 1. If the group truncates the log below the marker's last entry, **lower** the marker to the lowest position that
 //!    the group truncates to, and sync it.
@@ -229,7 +230,7 @@ fn batch_of(bytes: &[u8], record: &WitnessRecord) -> Batch {
 impl Witness {
     /// Reads what was promised.
     pub(crate) fn open(block: Arc<dyn Block>) -> io::Result<Self> {
-        let (found, is_whole) = read(&block.read(FILE_BYTES)?)?;
+        let (found, is_whole) = read(&block.read(0, FILE_BYTES)?)?;
         let newest = found.first().ok_or_else(|| doubt("it is empty"))?.record;
         Ok(Self {
             block,

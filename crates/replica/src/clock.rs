@@ -7,6 +7,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use quorate_raft_store::MemberId;
 use quorate_runtime::millis;
+use smallvec::SmallVec;
 use tokio::time::Instant;
 
 /// Where the time comes from.
@@ -52,7 +53,7 @@ pub struct WallClocks {
 impl WallClocks {
     /// Combines this machine's clock with the known `others`, out of `voters` clocks in all.
     pub fn of(own_ms: u64, others: impl IntoIterator<Item = u64>, voters: usize) -> Self {
-        let mut known: Vec<u64> = others.into_iter().chain([own_ms]).collect();
+        let mut known: SmallVec<[u64; 8]> = others.into_iter().chain([own_ms]).collect();
         known.sort_unstable();
         let majority = voters / 2 + 1;
         let reached = known.len().checked_sub(majority);
@@ -101,7 +102,7 @@ impl Clocks for MemberClocks {
     }
 
     fn wall_clocks(&self) -> WallClocks {
-        let others: Vec<u64> = {
+        let others: SmallVec<[u64; 8]> = {
             let others = self.others.lock();
             let fresh = others.values().filter(|(_, at)| at.elapsed() < HEARD);
             fresh

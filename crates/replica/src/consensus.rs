@@ -147,6 +147,15 @@ impl Consensus {
         Some((id, member.clone()))
     }
 
+    /// The ID of [`leader`](Self::leader), without copying its addresses.
+    pub fn leader_id(&self) -> Option<MemberId> {
+        let metrics = self.raft.server_metrics();
+        let metrics = metrics.borrow_watched();
+        let members = metrics.membership_config.membership();
+        let is_known = |id: &MemberId| members.get_node(id).is_some();
+        metrics.current_leader.filter(is_known)
+    }
+
     /// Whether the leader lease still runs. It counts from the *sending* of the last messages that a quorum
     /// acknowledged (Raft dissertation §6.4.1), and is longer while that quorum is only slow. A lone voter is its own
     /// quorum.

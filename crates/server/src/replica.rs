@@ -22,6 +22,7 @@ use parking_lot::Mutex;
 use quorate_admin::Admin;
 use quorate_admin::alarm::Alarms;
 use quorate_backup::Backup;
+use quorate_coord::Runtimes;
 use quorate_coord::milvus::GrpcRootCoord;
 use quorate_coord::outbound::GrpcDataNodes;
 use quorate_coord::outbound::objects::{Objects, StoredObjects};
@@ -60,7 +61,7 @@ const FLUSH_TIMEOUT: Duration = Duration::from_secs(5);
 const STALL: Duration = Duration::from_secs(3);
 
 /// Memory for the newest log entries. Followers that lag further behind are served from the disk.
-const LOG_CACHE_BYTES: usize = 16 << 20;
+const LOG_CACHE_BYTES: usize = 8 << 20;
 
 /// A member of a cluster.
 pub(super) struct Replica {
@@ -155,21 +156,17 @@ impl Replica {
             .clone()
             .filter(|_| config.listen_datacoord.is_none());
         let clients = Clients {
-            data_nodes: Arc::new(GrpcDataNodes::new(node_tls, threads.background.clone())),
+            data_nodes: Arc::new(GrpcDataNodes::new(node_tls, threads.dispatch.clone())),
             root_coord: Arc::new(GrpcRootCoord::default()),
             objects,
         };
         let subsystems = {
             let _requests = threads.requests.enter();
-            let background = &threads.background;
-            Subsystems::start(
-                config,
-                consensus,
-                clocks.clone(),
-                clients,
-                alarms,
-                background,
-            )
+            let runtimes = Runtimes {
+                dispatch: threads.dispatch.clone(),
+                background: threads.background.clone(),
+            };
+            Subsystems::start(config, consensus, clocks.clone(), clients, alarms, runtimes)
         };
         tracing::info!(
             cluster = identity.cluster_id,

@@ -11,6 +11,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
+use quorate_rpc::Retry;
+use quorate_rpc::proto::quorate::meta::PutRequest;
+use quorate_rpc::proto::quorate::meta::meta_client::MetaClient;
 
 use super::Stage;
 use crate::check;
@@ -85,9 +88,25 @@ async fn prelude(cluster: &mut Cluster, load: &mut Load) -> Result<()> {
     load.progress(OPERATIONS).await?;
     load.pause().await?;
     load.read_back().await?;
+    write_large_entry(cluster).await?;
     // From here on, A has all acknowledged writes on its disk.
     cluster.wait_until_caught_up(A).await?;
     cluster.kill_all().await
+}
+
+/// Makes a log entry that is too large for the durability marker, and so goes to an entry file.
+async fn write_large_entry(cluster: &Cluster) -> Result<()> {
+    let request = PutRequest {
+        key: "large".to_owned(),
+        value: vec![b'v'; 64 << 10],
+        ..Default::default()
+    };
+    let client = cluster.client();
+    let put = client.call(Retry::Idempotent, |leader| {
+        let request = request.clone();
+        async move { MetaClient::new(leader).put(request).await }
+    });
+    Ok(put.await.map(drop)?)
 }
 
 /// Replaces a folder by a copy of another one, in which hard links stay hard links.
@@ -109,10 +128,7 @@ async fn one(
     seed: u32,
 ) -> Result<String> {
     let file = case.file.locate(cluster.member(A).data())?;
-    let mut did = case.damage.apply(&file, &mut stage.rng)?;
-    if case.file.set_back_state(cluster.member(A).data())? {
-        did.push_str(", and the state lags");
-    }
+    let did = case.damage.apply(&file, &mut stage.rng)?;
     let path = stage.folder.join(format!("history-{seed}.jsonl"));
     let history = Arc::new(stage.history.fork(&path)?);
     history.nemesis(&format!("replica {}: {did}", A + 1));

@@ -8,6 +8,7 @@ mod collection;
 pub mod compaction;
 pub mod cost;
 pub mod etcd;
+pub mod large;
 mod latencies;
 pub mod milvus;
 mod paced;

@@ -14,6 +14,7 @@ const COMMANDS: &[&str] = &[
     "bench scale",
     "bench milvus",
     "bench etcd",
+    "bench large",
     "bench sidecar",
     "bench store",
 ];

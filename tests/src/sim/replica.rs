@@ -12,6 +12,7 @@ use std::time::Duration;
 use object_store::memory::InMemory;
 use quorate_backup::Target;
 use quorate_coord::ApiError;
+use quorate_coord::Runtimes;
 use quorate_meta::pb::Stamped;
 use quorate_raft_store::{MemDisk, Member, MemberId, open_mem};
 use quorate_replica::consensus::{Consensus, ConsensusParts};
@@ -361,14 +362,17 @@ impl Cluster {
             root_coord: Arc::new(NoRootCoord),
             objects: Some(Arc::new(objects)),
         };
-        let background = tokio::runtime::Handle::current();
+        let runtimes = Runtimes {
+            dispatch: tokio::runtime::Handle::current(),
+            background: tokio::runtime::Handle::current(),
+        };
         let subsystems = Arc::new(Subsystems::start(
             &self.config,
             consensus,
             clocks,
             clients,
             Arc::default(),
-            &background,
+            runtimes,
         ));
         if let Some(files) = self.bucket.clone() {
             let bucket = SimBucket {

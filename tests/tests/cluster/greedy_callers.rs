@@ -220,7 +220,11 @@ async fn a_replica_sets_its_allocators_up() {
     let replica = cluster.replica(leader).pid().unwrap();
     let variables = std::fs::read(format!("/proc/{replica}/environ")).unwrap();
     let variables: Vec<&[u8]> = variables.split(|byte| *byte == 0).collect();
-    for wanted in ["MALLOC_ARENA_MAX=1", "MIMALLOC_ALLOW_THP=0"] {
+    for wanted in [
+        "MALLOC_ARENA_MAX=1",
+        "MIMALLOC_ALLOW_THP=0",
+        "MIMALLOC_PURGE_DELAY=100",
+    ] {
         assert!(variables.contains(&wanted.as_bytes()), "{wanted}");
     }
 }

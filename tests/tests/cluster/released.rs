@@ -103,6 +103,12 @@ async fn a_data_folder_of_an_earlier_release_opens_whole() {
     })
     .await;
     assert_eq!(alive(&segments), alive(&before["segments"]));
+    let identity = successor.folder.path().join("replica/identity.json");
+    until("the directory is upgraded from format 6", async || {
+        let identity: Value = serde_json::from_slice(&std::fs::read(&identity).unwrap()).unwrap();
+        (identity["format_version"] == 7).then_some(())
+    })
+    .await;
     for (name, args, fields) in [
         (
             "collections",

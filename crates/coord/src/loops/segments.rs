@@ -1,12 +1,14 @@
 //! Seals and flushes segments, driven by their channels' time ticks (`docs/rules.md` §3, §4).
 
 mod channel_sweep;
+mod turns;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::StreamExt;
+use futures::stream::FuturesUnordered;
 use parking_lot::Mutex;
 use quorate_meta::command::Command;
 use quorate_meta::model::{Segment, SegmentState};
@@ -19,7 +21,7 @@ use quorate_planted::planted;
 use quorate_rpc::proto::milvus::data::{FlushChannelsRequest, FlushSegmentsRequest};
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep, sleep_until};
 
 use super::stalls::Stalls;
 use crate::coordinator::Coordinator;
@@ -29,6 +31,7 @@ use crate::leader::{NodeOrder, Scope};
 use crate::metrics;
 use crate::outbound::{base_for, registered_endpoint};
 use channel_sweep::Unmarked;
+use turns::Turns;
 
 /// Time between two checks of what data nodes were asked to flush, even if no wake comes.
 pub(crate) const SWEEP: Duration = Duration::from_secs(1);
@@ -58,6 +61,8 @@ struct Noted {
     awaited: BTreeSet<Arc<str>>,
     /// Channels to handle once more, because a proposal was refused.
     again: BTreeSet<Arc<str>>,
+    /// Channels that are being handled, or wait for that.
+    turns: Turns,
 }
 
 impl Memory {
@@ -100,6 +105,10 @@ impl Memory {
         }
     }
 
+    fn next_channel(&self) -> Option<Arc<str>> {
+        self.noted.lock().turns.start()
+    }
+
     /// Forgets segments that are no longer sealed, and channels that are gone.
     fn tidy(&self, state: &State) {
         let mut noted = self.noted.lock();
@@ -114,46 +123,67 @@ impl Memory {
 }
 
 pub(super) async fn run(coordinator: Arc<Coordinator>, scope: Arc<Scope>) {
-    let wakes = coordinator.wakes().clone();
     let memory = Memory::new();
-    let mut stalls = Stalls::default();
-    let mut unmarked = Unmarked::default();
-    let mut swept: Option<Instant> = None;
-    // What applies to all segments. When it changes, and in the first round, all channels are handled.
+    tokio::select! {
+        biased;
+        () = scope.cancel.cancelled() => {}
+        () = handle_marks(&coordinator, &scope, &memory) => {}
+        () = sweep(&coordinator, &scope, &memory) => {}
+    }
+}
+
+/// Handles each channel as soon as it is marked. No channel waits for the proposals of another one.
+async fn handle_marks(coordinator: &Arc<Coordinator>, scope: &Arc<Scope>, memory: &Memory) {
+    let mut running = FuturesUnordered::new();
+    let mut next_sweep = Instant::now();
+    // What applies to all segments. When it changes, and at first, all channels are handled.
     let mut rules: Option<(bool, SealPolicy)> = None;
     loop {
         let seal = coordinator.settings().policy.plan.seal.clone();
         let before = rules.replace((scope.scarcity.lasts(), seal));
-        let is_due = swept.is_none_or(|at| at.elapsed() >= SWEEP);
-        let channels = match marked(&coordinator, &scope, &memory, is_due) {
+        let is_sweep = Instant::now() >= next_sweep;
+        if is_sweep {
+            next_sweep = Instant::now() + SWEEP;
+        }
+        let channels = match marked(coordinator, scope, memory, is_sweep) {
             Some(marked) if before == rules => marked,
             _ => all(&coordinator.state()),
         };
-        let due = due(&coordinator, &scope, &memory, channels).await;
-        futures::stream::iter(due)
-            .for_each_concurrent(PARALLEL, |channel| {
-                look(&coordinator, &scope, &memory, channel)
-            })
-            .await;
-        if is_due {
-            swept = Some(Instant::now());
-            let awaited = memory.noted.lock().awaited.clone();
-            stalls.round(&coordinator, &scope, awaited).await;
-            let is_round = unmarked.round(&coordinator, &scope, &memory).await;
-            let state = coordinator.state();
-            memory.tidy(&state);
-            scope.flushes.retain_known(&state);
-            // This goes through all channels, so it is done once in each sweep.
-            if is_round {
-                scope.grants.retain_known(&state);
+        let due = due(coordinator, scope, memory, channels).await;
+        memory.noted.lock().turns.extend(due);
+        // A finished channel takes no new marks, or a rejected proposal would be repeated without a pause.
+        loop {
+            while running.len() < PARALLEL
+                && let Some(channel) = memory.next_channel()
+            {
+                running.push(look(coordinator, scope, memory, channel));
+            }
+            tokio::select! {
+                biased;
+                Some(()) = running.next() => {}
+                () = scope.ticked.notified() => break,
+                () = coordinator.wakes().segments.notified() => break,
+                () = sleep_until(next_sweep) => break,
             }
         }
-        tokio::select! {
-            biased;
-            () = scope.cancel.cancelled() => return,
-            () = scope.ticked.notified() => {}
-            () = wakes.segments.notified() => {}
-            () = tokio::time::sleep(SWEEP) => {}
+    }
+}
+
+/// Finds stalled data nodes and work that was not marked, and forgets what is over.
+async fn sweep(coordinator: &Coordinator, scope: &Scope, memory: &Memory) {
+    let mut stalls = Stalls::default();
+    let mut unmarked = Unmarked::default();
+    loop {
+        sleep(SWEEP).await;
+        let awaited = memory.noted.lock().awaited.clone();
+        stalls.round(coordinator, scope, awaited).await;
+        let is_round = unmarked.round(coordinator, scope, memory).await;
+        let state = coordinator.state();
+        memory.tidy(&state);
+        scope.flushes.retain_known(&state);
+        // This goes through all channels, so it is done once in each sweep.
+        if is_round {
+            scope.grants.retain_known(&state);
         }
     }
 }
@@ -262,6 +292,7 @@ async fn look(
     dispatch_channel(coordinator, scope, &channel, memory);
     let is_awaited = is_awaited(&coordinator.state(), &channel);
     let mut noted = memory.noted.lock();
+    noted.turns.finish(&channel);
     if !finished || sealed == Sealed::Failed {
         noted.again.insert(channel.clone());
     }

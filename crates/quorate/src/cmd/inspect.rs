@@ -1,6 +1,7 @@
 //! `quorate inspect`: summarizes the data directory of a stopped replica without modifying it.
 
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use quorate_coord::wire;
 use quorate_meta::SegmentId;
@@ -71,7 +72,9 @@ struct FolderView {
 }
 
 pub(crate) fn run(args: &Args) -> Result<CommandOutput, CliError> {
-    let folder = Inspection::open(&args.dir).map_err(CliError::failed)?;
+    let folder = Inspection::open(&args.dir)
+        .and_then(|opened| opened.replay(Arc::new(MetaMachine::new())))
+        .map_err(CliError::failed)?;
     match args.what {
         None => {
             let view = view_of(args, &folder)?;

@@ -74,6 +74,7 @@ struct Bytes {
 
 impl Bytes {
     fn sync(&mut self) {
+        self.durable.resize(self.current.len(), 0);
         for range in self.unsynced.drain(..) {
             self.durable[range.clone()].copy_from_slice(&self.current[range]);
         }
@@ -165,6 +166,12 @@ fn missing(name: &str) -> io::Error {
     io::Error::new(io::ErrorKind::NotFound, format!("no {name} on this disk"))
 }
 
+fn names_in<'a>(folder: &str, paths: impl Iterator<Item = &'a String>) -> Vec<String> {
+    let prefix = format!("{folder}/");
+    let names = paths.filter_map(|path| path.strip_prefix(&prefix));
+    names.map(str::to_owned).collect()
+}
+
 impl Volume for MemVolume {
     fn exists(&self, name: &str) -> io::Result<bool> {
         let state = self.lock()?;
@@ -199,6 +206,23 @@ impl Volume for MemVolume {
         }))
     }
 
+    fn list_blocks(&self, folder: &str) -> io::Result<Vec<String>> {
+        Ok(names_in(folder, self.lock()?.blocks.keys()))
+    }
+
+    fn remove_block(&self, name: &str) -> io::Result<()> {
+        self.lock()?.blocks.remove(name);
+        Ok(())
+    }
+
+    fn is_upgraded(&self) -> bool {
+        true
+    }
+
+    fn upgrade(&self) -> io::Result<()> {
+        Ok(())
+    }
+
     fn open(&self, name: &str) -> io::Result<Arc<dyn Engine>> {
         self.lock()?.dbs.entry(name.to_owned()).or_default();
         Ok(self.engine(name))
@@ -216,13 +240,7 @@ impl Volume for MemVolume {
     }
 
     fn list(&self, folder: &str) -> io::Result<Vec<String>> {
-        let prefix = format!("{folder}/");
-        Ok(self
-            .lock()?
-            .dbs
-            .keys()
-            .filter_map(|name| name.strip_prefix(&prefix).map(str::to_owned))
-            .collect())
+        Ok(names_in(folder, self.lock()?.dbs.keys()))
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {
@@ -268,21 +286,22 @@ impl MemBlock {
 }
 
 impl Block for MemBlock {
-    fn read(&self, limit: usize) -> io::Result<Vec<u8>> {
-        self.with_bytes(|bytes| bytes.current[..limit.min(bytes.current.len())].to_vec())
+    fn read(&self, offset: u64, limit: usize) -> io::Result<Vec<u8>> {
+        let start = usize::try_from(offset).map_err(io::Error::other)?;
+        self.with_bytes(|bytes| {
+            let rest = bytes.current.get(start..).unwrap_or_default();
+            rest[..limit.min(rest.len())].to_vec()
+        })
     }
 
     fn write(&self, offset: u64, new: &[u8]) -> io::Result<()> {
         let start = usize::try_from(offset).map_err(io::Error::other)?;
         let end = start.saturating_add(new.len());
-        self.with_bytes(|bytes| match bytes.current.get_mut(start..end) {
-            Some(place) => {
-                place.copy_from_slice(new);
-                bytes.unsynced.push(start..end);
-                Ok(())
-            }
-            None => Err(io::Error::other("a write beyond the end of the block")),
-        })?
+        self.with_bytes(|bytes| {
+            bytes.current.resize(end.max(bytes.current.len()), 0);
+            bytes.current[start..end].copy_from_slice(new);
+            bytes.unsynced.push(start..end);
+        })
     }
 
     fn sync(&self) -> io::Result<()> {

@@ -1,37 +1,35 @@
-//! A view of a database with one more batch applied, without writing that batch.
+//! A view of a database with more batches applied, which are kept in memory.
 
 use std::collections::BTreeMap;
 use std::io;
 use std::ops::{Bound, ControlFlow};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 
 use super::{BatchOp, EachRow, Engine, ReadView, ViewTask};
 
 /// What a batch does to single rows, and to ranges of those beneath it.
-#[derive(Default)]
+#[derive(Clone, Default)]
 struct Changes {
     rows: BTreeMap<Vec<u8>, Option<Vec<u8>>>,
     gone: Vec<(Vec<u8>, Vec<u8>)>,
 }
 
 impl Changes {
-    fn of(batch: Vec<BatchOp>) -> Self {
-        let mut changes = Self::default();
+    fn add(&mut self, batch: Vec<BatchOp>) {
         for write in batch {
             match write {
                 BatchOp::Put { key, value } => {
-                    changes.rows.insert(key, Some(value));
+                    self.rows.insert(key, Some(value));
                 }
                 BatchOp::Delete { key } => {
-                    changes.rows.insert(key, None);
+                    self.rows.insert(key, None);
                 }
                 BatchOp::DeleteRange { from, to } => {
-                    changes.rows.retain(|key, _| *key < from || *key >= to);
-                    changes.gone.push((from, to));
+                    self.rows.retain(|key, _| *key < from || *key >= to);
+                    self.gone.push((from, to));
                 }
             }
         }
-        changes
     }
 
     fn is_gone(&self, key: &[u8]) -> bool {
@@ -40,20 +38,23 @@ impl Changes {
     }
 }
 
-/// A read-only engine: another one, with a batch over it that was never written there.
+/// Another engine, with batches over it that are never written there.
 pub(crate) struct OverlayEngine {
     under: Arc<dyn Engine>,
-    changes: Changes,
+    changes: Mutex<Arc<Changes>>,
 }
 
 impl OverlayEngine {
     pub(crate) fn new(under: Arc<dyn Engine>, batch: Vec<BatchOp>) -> Self {
-        let changes = Changes::of(batch);
+        let mut changes = Changes::default();
+        changes.add(batch);
+        let changes = Mutex::new(Arc::new(changes));
         Self { under, changes }
     }
 
-    fn over<'a>(&'a self, under: &'a dyn ReadView) -> OverlayView<'a> {
-        let changes = &self.changes;
+    fn over<'a>(&self, under: &'a dyn ReadView) -> OverlayView<'a> {
+        let changes = self.changes.lock().unwrap_or_else(PoisonError::into_inner);
+        let changes = changes.clone();
         OverlayView { under, changes }
     }
 }
@@ -66,8 +67,10 @@ fn read_only<T>() -> io::Result<T> {
 }
 
 impl Engine for OverlayEngine {
-    fn write(&self, _batch: Vec<BatchOp>, _sync: bool) -> io::Result<()> {
-        read_only()
+    fn write(&self, batch: Vec<BatchOp>, _sync: bool) -> io::Result<()> {
+        let mut changes = self.changes.lock().unwrap_or_else(PoisonError::into_inner);
+        Arc::make_mut(&mut changes).add(batch);
+        Ok(())
     }
 
     fn live(&self) -> &dyn ReadView {
@@ -78,8 +81,9 @@ impl Engine for OverlayEngine {
         self.under.with_view(&mut |under| f(&self.over(under)))
     }
 
+    /// Drops the task: no client waits for background work of an inspection.
     fn fork_view(&self, _f: ViewTask) -> io::Result<()> {
-        read_only()
+        Ok(())
     }
 
     fn flush(&self) -> io::Result<()> {
@@ -109,7 +113,7 @@ impl ReadView for OverlayEngine {
 
 struct OverlayView<'a> {
     under: &'a dyn ReadView,
-    changes: &'a Changes,
+    changes: Arc<Changes>,
 }
 
 impl ReadView for OverlayView<'_> {

@@ -6,12 +6,15 @@
 //! On a full disk, RocksDB rejects writes, and resumes automatically once there is space. A write waits for that, up to
 //! a limit. Apply waits before it locks the state, so that reads continue.
 
+mod blobs;
+mod upkeep;
+
 use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, mpsc};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError, mpsc};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
@@ -24,8 +27,9 @@ use rocksdb::{
 
 use super::scrub::{ScrubError, ScrubThrottle, scrub_at_rest, scrub_live};
 use super::{BatchOp, Block, EachRow, Engine, ReadView, ViewTask, Volume};
-use crate::Options;
 use crate::runtime::run_blocking;
+use crate::{Options, identity, log, witness};
+use upkeep::Upkeep;
 
 const POINTER: &str = "state/CURRENT";
 /// Size of a block. RocksDB's default is a quarter of this, so that reading the whole state would take four times
@@ -87,8 +91,8 @@ pub(crate) fn replace_file(path: &Path, bytes: &[u8]) -> io::Result<()> {
     sync_folder(folder)
 }
 
-/// Makes sure that a database which is never synced loses only its latest writes, and none before one that it
-/// keeps.
+/// Makes sure that a state of format 6, whose write-ahead log is never synced, loses only its latest writes, and none
+/// before one that it keeps.
 ///
 /// RocksDB starts another write-ahead log whenever it writes a table out. A power loss may take the end of one log
 /// and leave the beginning of the next, and RocksDB would replay both. So only the first log is kept.
@@ -111,11 +115,32 @@ fn keep_a_prefix(folder: &Path) -> io::Result<()> {
     sync_folder(folder)
 }
 
+/// Repeats a write while the disk is full, up to [`ROOM_TIMEOUT`].
+fn with_room(mut write: impl FnMut() -> io::Result<()>) -> io::Result<()> {
+    let started = Instant::now();
+    let mut is_told = false;
+    loop {
+        let error = match write() {
+            Err(error) if error.kind() == io::ErrorKind::StorageFull => error,
+            written => return written,
+        };
+        if started.elapsed() >= ROOM_TIMEOUT {
+            return Err(error);
+        }
+        if !is_told {
+            tracing::warn!(%error, "the disk is full; waiting for free space");
+            is_told = true;
+        }
+        thread::sleep(ROOM_INTERVAL);
+    }
+}
+
 /// The databases of one data folder.
 pub(crate) struct RocksVolume {
     root: PathBuf,
     options: Options,
     cache: Cache,
+    is_upgraded: AtomicBool,
     /// Keeps the folder's lock for as long as anything in it is open.
     _lock: Arc<File>,
 }
@@ -135,6 +160,7 @@ impl RocksVolume {
             root: root.to_owned(),
             options: options.clone(),
             cache: Cache::new_lru_cache(options.block_cache_bytes),
+            is_upgraded: AtomicBool::new(identity::is_upgraded(root)),
             _lock: lock,
         }
     }
@@ -161,6 +187,8 @@ impl RocksVolume {
         // RocksDB rewrites up to 256 MB each time, for seconds in which writes and saves are slower.
         options.set_max_bytes_for_level_base(SMALL_LEVEL_BYTES);
         options.set_target_file_size_base(SMALL_LEVEL_BYTES / 4);
+        // Every snapshot links and opens all files, so a large database has larger ones.
+        options.set_target_file_size_multiplier(2);
         if let Some(tables) = self.options.open_tables {
             let files = tables + NOT_TABLES;
             options.set_max_open_files(i32::try_from(files).unwrap_or(i32::MAX));
@@ -183,6 +211,8 @@ impl RocksVolume {
             db: Arc::new(db),
             read_through,
             is_patient: false,
+            upkeep: OnceLock::new(),
+            write_buffer_bytes: self.options.write_buffer_bytes,
             root: self.root.clone(),
             threads: Mutex::new(Vec::new()),
             reclaiming: Arc::new(AtomicBool::new(false)),
@@ -192,25 +222,30 @@ impl RocksVolume {
     }
 
     fn open_to_write(&self, name: &str) -> io::Result<RocksEngine> {
-        let is_state = name != "log";
+        let is_state = name != log::NAME;
         let mut options = self.db_options(is_state);
         if is_state {
             let (deletions, window) = TOMBSTONES_DENSE;
             options.add_compact_on_deletion_collector_factory(window, deletions, 0.0);
+            options.set_blob_cache(&self.cache);
         }
         let db = DB::open(&options, self.root.join(name)).map_err(failed)?;
-        Ok(self.engine(db, false))
+        let engine = self.engine(db, false);
+        if is_state && self.is_upgraded() {
+            engine.upgrade()?;
+        }
+        Ok(engine)
     }
 }
 
 struct FileBlock(File);
 
 impl Block for FileBlock {
-    fn read(&self, limit: usize) -> io::Result<Vec<u8>> {
+    fn read(&self, offset: u64, limit: usize) -> io::Result<Vec<u8>> {
         let mut bytes = vec![0; limit];
         let mut filled = 0;
         while let Some(rest) = bytes.get_mut(filled..).filter(|rest| !rest.is_empty()) {
-            match self.0.read_at(rest, filled as u64) {
+            match self.0.read_at(rest, offset.saturating_add(filled as u64)) {
                 Ok(0) => break,
                 Ok(count) => filled += count,
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
@@ -222,11 +257,16 @@ impl Block for FileBlock {
     }
 
     fn write(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
-        self.0.write_all_at(bytes, offset)
+        with_room(|| self.0.write_all_at(bytes, offset))
     }
 
     fn sync(&self) -> io::Result<()> {
         self.0.sync_data()
+    }
+
+    fn drop_cache(&self) {
+        // Without the hint, a read only comes from the cache.
+        let _ = posix_fadvise(&self.0, 0, 0, PosixFadviseAdvice::POSIX_FADV_DONTNEED);
     }
 }
 
@@ -244,7 +284,7 @@ impl Volume for RocksVolume {
     }
 
     fn create_block(&self, name: &str, bytes: &[u8]) -> io::Result<()> {
-        replace_file(&self.root.join(name), bytes)
+        with_room(|| replace_file(&self.root.join(name), bytes))
     }
 
     fn open_block(&self, name: &str) -> io::Result<Arc<dyn Block>> {
@@ -252,19 +292,40 @@ impl Volume for RocksVolume {
             .read(true)
             .write(true)
             .open(self.root.join(name))?;
+        let block = FileBlock(file);
         // Linux caches a file that is read from one end to the other in pieces of up to 2 MiB, and each small write
         // then goes through a whole piece. The hints avoid that; without them, writes only take longer.
-        for advice in [
-            PosixFadviseAdvice::POSIX_FADV_DONTNEED,
-            PosixFadviseAdvice::POSIX_FADV_RANDOM,
-        ] {
-            let _ = posix_fadvise(&file, 0, 0, advice);
+        if name == witness::NAME {
+            block.drop_cache();
+            let _ = posix_fadvise(&block.0, 0, 0, PosixFadviseAdvice::POSIX_FADV_RANDOM);
         }
-        Ok(Arc::new(FileBlock(file)))
+        Ok(Arc::new(block))
+    }
+
+    fn list_blocks(&self, folder: &str) -> io::Result<Vec<String>> {
+        let items = fs::read_dir(self.root.join(folder))?;
+        let name = |item: fs::DirEntry| item.file_name().to_string_lossy().into_owned();
+        items.map(|item| item.map(name)).collect()
+    }
+
+    fn remove_block(&self, name: &str) -> io::Result<()> {
+        fs::remove_file(self.root.join(name))
+    }
+
+    fn is_upgraded(&self) -> bool {
+        self.is_upgraded.load(Ordering::Acquire)
+    }
+
+    fn upgrade(&self) -> io::Result<()> {
+        if !self.is_upgraded() {
+            identity::upgrade(&self.root).map_err(io::Error::other)?;
+            self.is_upgraded.store(true, Ordering::Release);
+        }
+        Ok(())
     }
 
     fn open(&self, name: &str) -> io::Result<Arc<dyn Engine>> {
-        let is_log = name == "log";
+        let is_log = name == log::NAME;
         // What the log lost since its last sync is written again from the witness.
         if !is_log {
             keep_a_prefix(&self.root.join(name))?;
@@ -336,6 +397,9 @@ impl Volume for RocksVolume {
 }
 
 struct RocksEngine {
+    /// Present in a state of the newest format, which has blob files and no write-ahead log.
+    upkeep: OnceLock<Upkeep>,
+    write_buffer_bytes: usize,
     db: Arc<DB>,
     read_through: bool,
     /// Whether writes wait for free space on a full disk. The log's writer can wait; whoever writes the state holds
@@ -375,28 +439,12 @@ impl RocksEngine {
         }
         let mut options = WriteOptions::default();
         options.set_sync(sync);
-        self.db.write_opt(rows, &options).map_err(failed)
-    }
-
-    /// Like `write_now`, but waits for free space if the disk is full. Until there is some, RocksDB refuses every
-    /// write; then it resumes by itself.
-    fn write_with_room(&self, batch: &[BatchOp], sync: bool) -> io::Result<()> {
-        let started = Instant::now();
-        let mut is_told = false;
-        loop {
-            let error = match self.write_now(batch, sync) {
-                Err(error) if error.kind() == io::ErrorKind::StorageFull => error,
-                written => return written,
-            };
-            if started.elapsed() >= ROOM_TIMEOUT {
-                return Err(error);
-            }
-            if !is_told {
-                tracing::warn!(%error, "the disk is full; waiting for free space");
-                is_told = true;
-            }
-            thread::sleep(ROOM_INTERVAL);
+        if let Some(upkeep) = self.upkeep.get() {
+            // The Raft log has every change since the last flush.
+            options.disable_wal(true);
+            upkeep.count_rows(batch.len());
         }
+        self.db.write_opt(rows, &options).map_err(failed)
     }
 }
 
@@ -416,7 +464,8 @@ impl Drop for RocksEngine {
 impl Engine for RocksEngine {
     fn write(&self, batch: Vec<BatchOp>, sync: bool) -> io::Result<()> {
         match self.is_patient {
-            true => self.write_with_room(&batch, sync),
+            // Until there is free space, RocksDB rejects every write; then it resumes by itself.
+            true => with_room(|| self.write_now(&batch, sync)),
             false => self.write_now(&batch, sync),
         }
     }
@@ -426,7 +475,7 @@ impl Engine for RocksEngine {
         let errors = errors.map_err(failed)?.unwrap_or(0);
         if errors != self.overcome.load(Ordering::Relaxed) {
             // While the disk is full, RocksDB refuses even an empty batch.
-            run_blocking(|| self.write_with_room(&[], false))?;
+            run_blocking(|| with_room(|| self.write_now(&[], false)))?;
             self.overcome.store(errors, Ordering::Relaxed);
         }
         Ok(())
@@ -496,12 +545,28 @@ impl Engine for RocksEngine {
         let mut options = CompactOptions::default();
         options.set_exclusive_manual_compaction(false);
         options.set_bottommost_level_compaction(BottommostLevelCompaction::ForceOptimized);
-        self.db.compact_range_opt(Some(from), Some(to), &options);
+        let compact = || self.db.compact_range_opt(Some(from), Some(to), &options);
+        compact();
+        // Only now does RocksDB know which blobs are garbage.
+        if let Some(upkeep) = self.upkeep.get() {
+            upkeep.rewrite_blobs(compact);
+        }
+    }
+
+    fn upgrade(&self) -> io::Result<()> {
+        if self.upkeep.get().is_none() {
+            let upkeep = Upkeep::start(self.db.clone(), self.write_buffer_bytes)?;
+            // A concurrent call may have been first.
+            drop(self.upkeep.set(upkeep));
+        }
+        Ok(())
     }
 
     fn disk_bytes(&self) -> u64 {
         let bytes = |name| self.db.property_int_value(name).ok().flatten().unwrap_or(0);
-        bytes(properties::LIVE_SST_FILES_SIZE) + bytes(properties::CUR_SIZE_ALL_MEM_TABLES)
+        bytes(properties::LIVE_SST_FILES_SIZE)
+            + bytes(properties::CUR_SIZE_ALL_MEM_TABLES)
+            + blobs::BlobFiles::of(&self.db).bytes
     }
 
     fn scrub(&self, pace: ScrubThrottle<'_>) -> Result<(), ScrubError> {
@@ -705,6 +770,8 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let lock = Arc::new(File::create(folder.path().join("LOCK")).unwrap());
         let volume = RocksVolume::new(folder.path(), &Options::default(), lock).unwrap();
+        // Only format 6 has a write-ahead log.
+        volume.is_upgraded.store(false, Ordering::Release);
         let engine = volume.open("state/1").unwrap();
         let (live, left) = (folder.path().join("state/1"), folder.path().join("state/2"));
         put(&*engine, 1);

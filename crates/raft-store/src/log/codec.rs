@@ -6,6 +6,8 @@
 //! the first entry is the last purged one, whose link is kept in the purge record. A log that starts at its beginning
 //! or after an installed snapshot starts with the link [`START`].
 //!
+//! If these bytes are in an [entry file](super::files), the row is `3 (1) | file (8) | offset (8) | length (4)`.
+//!
 //! The other rows carry a checksum (see `row_checksum`).
 //!
 //! Invariant: a value that fails verification is an error, never an entry.
@@ -35,10 +37,16 @@ const ENTRY: u8 = b'e';
 /// Format 1 had no link to the entry before.
 const FORMAT: u8 = 2;
 const HEADER: usize = 9;
+/// The format of a row that refers to an entry file.
+const IN_FILE: u8 = 3;
+const KEY_BYTES: usize = 9;
+/// A damaged length must not make a reader allocate gigabytes.
+const ENTRY_BYTES_MAX: u32 = 1 << 30;
 
 /// The key of the entry at `index`.
 pub(super) fn entry_key(index: u64) -> Vec<u8> {
-    let mut key = vec![ENTRY];
+    let mut key = Vec::with_capacity(KEY_BYTES);
+    key.push(ENTRY);
     key.extend_from_slice(&index.to_be_bytes());
     key
 }
@@ -65,21 +73,59 @@ fn link_of(before: u32, key: &[u8], body: &[u8]) -> u32 {
     crc32c::crc32c_append(crc32c::crc32c_append(link, key), body)
 }
 
-/// The bytes an entry whose protobuf has `body` bytes takes.
-pub(super) fn stored_bytes(body: usize) -> usize {
-    entry_key(0).len() + HEADER + body
+/// An encoded entry whose links are not filled in yet.
+pub(super) struct Unlinked(Vec<u8>);
+
+impl Unlinked {
+    pub(super) fn new(entry: &Entry) -> Self {
+        let body = crate::codec::put_entry(entry);
+        let mut value = Vec::with_capacity(HEADER + body.encoded_len());
+        value.resize(HEADER, 0);
+        body.encode_raw(&mut value);
+        Self(value)
+    }
+
+    /// The bytes it takes, including its key.
+    pub(super) fn stored_bytes(&self) -> usize {
+        KEY_BYTES + self.0.len()
+    }
+
+    /// The write of the entry at `index` after one whose link is `before`, and its own link.
+    pub(super) fn link(self, index: u64, before: u32) -> (BatchOp, u32) {
+        let (key, mut value) = (entry_key(index), self.0);
+        let link = link_of(before, &key, &value[HEADER..]);
+        value[0] = FORMAT;
+        value[1..5].copy_from_slice(&link.to_be_bytes());
+        value[5..HEADER].copy_from_slice(&before.to_be_bytes());
+        (BatchOp::Put { key, value }, link)
+    }
 }
 
-/// The write of the entry at `index` behind one whose link is `before`, and its own link.
-pub(super) fn put_entry(index: u64, before: u32, body: &[u8]) -> (BatchOp, u32) {
-    let key = entry_key(index);
-    let link = link_of(before, &key, body);
-    let mut value = Vec::with_capacity(HEADER + body.len());
-    value.push(FORMAT);
-    value.extend_from_slice(&link.to_be_bytes());
-    value.extend_from_slice(&before.to_be_bytes());
-    value.extend_from_slice(body);
-    (BatchOp::Put { key, value }, link)
+/// Where an entry is in the entry files. It needs no checksum: the entry's own covers its index.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct FilePlace {
+    pub(super) file: u64,
+    pub(super) offset: u64,
+    pub(super) length: u32,
+}
+
+impl FilePlace {
+    pub(super) fn encode(self) -> Vec<u8> {
+        let (file, offset) = (self.file.to_be_bytes(), self.offset.to_be_bytes());
+        [&[IN_FILE][..], &file, &offset, &self.length.to_be_bytes()].concat()
+    }
+
+    /// `None`: the row is the entry itself, or is corrupt.
+    pub(super) fn decode(row: &[u8]) -> Option<Self> {
+        let (file, rest) = row.strip_prefix(&[IN_FILE])?.split_first_chunk()?;
+        let (offset, length) = rest.split_first_chunk()?;
+        let length = u32::from_be_bytes(length.try_into().ok()?);
+        (length <= ENTRY_BYTES_MAX).then_some(Self {
+            file: u64::from_be_bytes(*file),
+            offset: u64::from_be_bytes(*offset),
+            length,
+        })
+    }
 }
 
 /// The index in an entry's key.
@@ -97,7 +143,7 @@ pub(super) fn index_of(key: &[u8]) -> io::Result<u64> {
 
 /// A stored entry whose checksum is right.
 pub(super) struct StoredEntry<'a> {
-    index: u64,
+    pub(super) index: u64,
     pub(super) link: u32,
     pub(super) previous_link: u32,
     body: &'a [u8],
@@ -150,7 +196,7 @@ impl<'a> StoredEntry<'a> {
 
     /// The bytes it takes, its key among them.
     pub(super) fn bytes(&self) -> usize {
-        stored_bytes(self.body.len())
+        KEY_BYTES + HEADER + self.body.len()
     }
 
     /// The entry itself.
@@ -181,6 +227,11 @@ pub(super) fn put_committed(committed: Option<LogId>) -> BatchOp {
             key: COMMITTED.to_vec(),
         },
     }
+}
+
+/// Whether a write changes the commit index.
+pub(super) fn is_committed(write: &BatchOp) -> bool {
+    write.key() == Some(COMMITTED)
 }
 
 pub(super) fn put_purged(purged: &ChainPosition) -> BatchOp {

@@ -4,18 +4,22 @@
 //! passed. Once it is open, all of it is on disk and the marker records its last entry.
 
 use std::io;
-use std::ops::ControlFlow;
+use std::ops::{ControlFlow, Range};
 use std::sync::Arc;
 
 use super::batch;
-use super::codec::{Meta, START, StoredEntry, get_meta, put_group};
-use super::store::{corrupt, purge_writes, scan};
+use super::codec::{Meta, START, get_meta, is_committed, put_group};
+use super::files::{EntryFiles, FileIndexes};
+use super::reader::DiskLog;
+use super::store::{corrupt, purge_writes};
 use super::tail::LogTail;
 use crate::Options;
 use crate::engine::overlay::OverlayEngine;
 use crate::engine::{BatchOp, Engine, Volume};
 use crate::inspect::LogReport;
-use crate::types::LogId;
+use crate::machine::StateMachine;
+use crate::state::{REPLAY_BYTES, StateStore};
+use crate::types::{LogId, payload_bytes};
 use crate::witness::{self, ChainPosition, LogEvidence, Testimony, Witness};
 
 /// The log database's name.
@@ -33,7 +37,8 @@ fn refused(name: &'static str) -> impl Fn(io::Error) -> Refused {
 
 /// A log that was found whole.
 pub(crate) struct OpenedLog {
-    engine: Arc<dyn Engine>,
+    disk: DiskLog,
+    files: FileIndexes,
     witness: Witness,
     tail: LogTail,
     group: u64,
@@ -42,7 +47,7 @@ pub(crate) struct OpenedLog {
 impl OpenedLog {
     /// Opens the log of a volume and checks it against its witness. A volume with neither gets
     /// both.
-    pub(crate) fn open(volume: &dyn Volume, options: &Options) -> Result<Self, Refused> {
+    pub(crate) fn open(volume: &Arc<dyn Volume>, options: &Options) -> Result<Self, Refused> {
         let in_log = refused(NAME);
         let in_witness = refused(witness::NAME);
         let has_log = volume.exists(NAME).map_err(&in_log)?;
@@ -67,23 +72,27 @@ impl OpenedLog {
             })));
         }
         let engine = volume.open(NAME).map_err(&in_log)?;
-        Self::complete(engine, witness, options).map_err(in_log)
+        let volume = volume.clone();
+        Self::complete(DiskLog { engine, volume }, witness, options).map_err(in_log)
     }
 
     /// Writes the last groups again, which only the witness may have, and checks the log.
     pub(super) fn complete(
-        engine: Arc<dyn Engine>,
+        disk: DiskLog,
         mut witness: Witness,
         options: &Options,
     ) -> io::Result<Self> {
-        if let Some(batch) = missing(&*engine, &mut witness)? {
-            engine.write(batch, true)?;
+        if let Some(batch) = missing(&*disk.engine, &mut witness)? {
+            disk.engine.write(batch, true)?;
         }
-        Self::check(engine, witness, options)
+        Self::check(disk, witness, options)
     }
 
     /// The same for looking only: nothing is made or changed.
-    pub(crate) fn open_read_only(volume: &dyn Volume, options: &Options) -> Result<Self, Refused> {
+    pub(crate) fn open_read_only(
+        volume: &Arc<dyn Volume>,
+        options: &Options,
+    ) -> Result<Self, Refused> {
         let mut witness = volume
             .open_block(witness::NAME)
             .and_then(Witness::open)
@@ -93,7 +102,8 @@ impl OpenedLog {
                 Some(batch) => Arc::new(OverlayEngine::new(engine, batch)),
                 None => engine,
             };
-            Self::check(engine, witness, options)
+            let volume = volume.clone();
+            Self::check(DiskLog { engine, volume }, witness, options)
         });
         looked.map_err(refused(NAME))
     }
@@ -108,17 +118,27 @@ impl OpenedLog {
         }
     }
 
-    /// Checks the log in `engine` against `witness`.
-    fn check(engine: Arc<dyn Engine>, witness: Witness, options: &Options) -> io::Result<Self> {
+    /// Checks a log against `witness`.
+    fn check(disk: DiskLog, witness: Witness, options: &Options) -> io::Result<Self> {
         let testimony = *witness.testimony();
-        let (tail, found) = load(&*engine, &testimony, options)?;
+        let (tail, files, found) = load(&disk, &testimony, options)?;
         testimony.check(&found)?;
         Ok(Self {
-            engine,
+            disk,
+            files,
             witness,
             tail,
             group: found.group,
         })
+    }
+
+    /// The entries that are known to be committed.
+    pub(crate) fn committed(&self) -> CommittedEntries {
+        let end = self.tail.committed.map_or(0, |id| id.index + 1);
+        CommittedEntries {
+            disk: self.disk.clone(),
+            indexes: self.tail.first_index()..end.min(self.tail.end_index()),
+        }
     }
 
     /// The last entry the log gave up.
@@ -131,8 +151,8 @@ impl OpenedLog {
     pub(super) fn resume_after(
         mut self,
         applied: Option<LogId>,
-    ) -> io::Result<(Arc<dyn Engine>, Witness, LogTail)> {
-        self.engine.flush()?;
+    ) -> io::Result<(DiskLog, EntryFiles, Witness, LogTail)> {
+        self.disk.engine.flush()?;
         self.witness.renew(self.testimony())?;
         match applied {
             Some(applied) if applied.index >= self.tail.end_index() => {
@@ -151,7 +171,8 @@ impl OpenedLog {
                 self.group += 1;
                 let mut batch = purge_writes(0, &upto);
                 batch.push(put_group(self.group));
-                self.engine.write(batch, true)?;
+                self.disk.engine.write(batch, true)?;
+                self.files = FileIndexes::default();
                 self.tail.purge(upto);
                 self.witness.log_is_synced();
                 self.witness.record(self.testimony(), None)?;
@@ -161,7 +182,8 @@ impl OpenedLog {
             }
             _ => {}
         }
-        Ok((self.engine, self.witness, self.tail))
+        let files = EntryFiles::open(self.disk.volume.clone(), self.files)?;
+        Ok((self.disk, files, self.witness, self.tail))
     }
 
     fn testimony(&self) -> Testimony {
@@ -175,8 +197,8 @@ impl OpenedLog {
     /// What was applied was committed, so the log cannot hold another entry in its place.
     fn check_applied(&self, applied: LogId) -> io::Result<()> {
         let index = applied.index;
-        scan(&*self.engine, index, index.saturating_add(1), |_, value| {
-            let held = StoredEntry::check(index, value)?.position()?.log_id;
+        self.disk.scan(index..index.saturating_add(1), |stored, _| {
+            let held = stored.position()?.log_id;
             if held == applied {
                 return Ok(ControlFlow::Break(()));
             }
@@ -187,11 +209,49 @@ impl OpenedLog {
     }
 }
 
+/// The committed part of a log, as it was opened.
+pub(crate) struct CommittedEntries {
+    disk: DiskLog,
+    indexes: Range<u64>,
+}
+
+impl CommittedEntries {
+    /// Whether a state that has applied the entry at `applied` lacks some of them, and can continue with them.
+    pub(crate) fn follow(&self, applied: Option<u64>) -> bool {
+        self.indexes.contains(&applied.map_or(0, |index| index + 1))
+    }
+
+    /// Applies those that `state` lacks: it has lost all changes since its last flush.
+    pub(crate) fn replay<M: StateMachine>(&self, state: &StateStore<M>) -> io::Result<()> {
+        let applied = state.applied().index();
+        if !self.follow(applied) {
+            return Ok(());
+        }
+        let indexes = applied.map_or(0, |index| index + 1)..self.indexes.end;
+        let (mut batch, mut bytes) = (Vec::new(), 0);
+        self.disk.scan(indexes, |stored, _| {
+            let entry = stored.entry()?;
+            bytes += payload_bytes(&entry);
+            batch.push((entry, false));
+            if bytes >= REPLAY_BYTES || stored.index + 1 == self.indexes.end {
+                state.apply_entries(std::mem::take(&mut batch))?;
+                bytes = 0;
+            }
+            Ok(ControlFlow::Continue(()))
+        })
+    }
+}
+
 /// One batch of the last groups, which the log may lack, if the witness has them.
 fn missing(engine: &dyn Engine, witness: &mut Witness) -> io::Result<Option<Vec<BatchOp>>> {
+    let group = meta_of(engine)?.group;
     let mut writes = Vec::new();
-    for batch in witness.missing_batches(meta_of(engine)?.group) {
+    for batch in witness.missing_batches(group) {
         writes.extend(batch::decode(&batch)?);
+    }
+    if group == witness.testimony().group {
+        // The log may have a newer commit index, which an idle writer stores without a group.
+        writes.retain(|write| !is_committed(write));
     }
     Ok((!writes.is_empty()).then_some(writes))
 }
@@ -204,11 +264,12 @@ fn meta_of(engine: &dyn Engine) -> io::Result<Meta> {
 
 /// Reads what the database holds and checks that it is one whole log.
 fn load(
-    engine: &dyn Engine,
+    disk: &DiskLog,
     testimony: &Testimony,
     options: &Options,
-) -> io::Result<(LogTail, LogEvidence)> {
-    let meta = meta_of(engine)?;
+) -> io::Result<(LogTail, FileIndexes, LogEvidence)> {
+    let meta = meta_of(&*disk.engine)?;
+    let mut files = FileIndexes::default();
     let mut tail = LogTail::new(
         options.log_cache_bytes,
         meta.vote,
@@ -217,8 +278,8 @@ fn load(
     );
     let mut at_last = None;
     let promised = testimony.last.map(|last| last.log_id.index);
-    scan(engine, 0, u64::MAX, |index, value| {
-        let stored = StoredEntry::check(index, value)?;
+    disk.scan(0..u64::MAX, |stored, file| {
+        let index = stored.index;
         let position = stored.position()?;
         if let Some(last) = tail.last() {
             let next = last.log_id.index.saturating_add(1);
@@ -235,6 +296,9 @@ fn load(
         }
         stored.check_follows(tail.last_link())?;
         tail.add_stored(position, stored.bytes());
+        if let Some(file) = file {
+            files.add(file, index);
+        }
         if promised == Some(index) {
             at_last = Some(position);
         }
@@ -247,5 +311,5 @@ fn load(
         vote: meta.vote,
         at_last,
     };
-    Ok((tail, found))
+    Ok((tail, files, found))
 }

@@ -10,23 +10,20 @@ use std::ops::{Bound, ControlFlow, RangeBounds};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::thread::JoinHandle;
 
-use bytes::Bytes;
 use futures::{Stream, stream};
 use openraft::OptionalSend;
 use openraft::storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage};
 use tokio::sync::{Semaphore, mpsc, oneshot};
 
-use super::codec::{
-    START, StoredEntry, after_entries, entry_key, index_of, key_after, put_entry, put_purged,
-    put_vote, stored_bytes,
-};
+use super::codec::{START, Unlinked, after_entries, entry_key, key_after, put_purged, put_vote};
 use super::load::OpenedLog;
+use super::reader::DiskLog;
 use super::syncs::{SyncTimes, Syncs};
 use super::tail::{LogStats, LogTail};
 use super::writer::{Done, LogWriter, WitnessUpdate, WriteJob, WriterMode};
 use crate::Options;
-use crate::codec::encode_entry;
-use crate::engine::{BatchOp, Engine, ScrubError, ScrubThrottle};
+
+use crate::engine::{BatchOp, ScrubError, ScrubThrottle};
 use crate::types::{Entry, LogId, TypeConfig, Vote};
 use crate::witness::ChainPosition;
 
@@ -40,6 +37,8 @@ const STREAM_ENTRIES: u64 = 256;
 const RECLAIM_ENTRIES: u64 = 1024;
 /// The same for the bytes of one purge.
 const RECLAIM_BYTES: u64 = 8 << 20;
+/// How often a scrub of the entry files starts over because the log was purged meanwhile.
+const SCRUB_ATTEMPTS: usize = 3;
 
 fn invalid(what: String) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidInput, what)
@@ -54,7 +53,7 @@ fn gone<E>(_: E) -> io::Error {
 }
 
 struct Shared {
-    engine: Arc<dyn Engine>,
+    disk: DiskLog,
     tail: Arc<Mutex<LogTail>>,
     queue: Option<mpsc::Sender<WriteJob>>,
     queue_bytes: Arc<Semaphore>,
@@ -152,16 +151,37 @@ impl LogMonitor {
         failed.err().map(|error| error.to_string())
     }
 
-    /// Reads every table of the log from the disk and checks it; see [`ScrubThrottle`].
+    /// Reads every file of the log from the disk and checks it; see [`ScrubThrottle`].
     ///
     /// # Errors
     /// As [`ScrubError`] says.
     pub fn scrub(&self, pace: ScrubThrottle<'_>) -> Result<(), ScrubError> {
         // The log itself may be closed meanwhile.
-        match self.0.upgrade().map(|shared| shared.engine.clone()) {
-            Some(engine) => engine.scrub(pace),
-            None => Ok(()),
+        let Some(disk) = self.0.upgrade().map(|shared| shared.disk.clone()) else {
+            return Ok(());
+        };
+        disk.engine.scrub(pace)?;
+        // Purges and truncations free files, which are then overwritten. Such an error is no corruption.
+        let bounds = |tail: &LogTail| (tail.first_index(), tail.written_end(), tail.removals);
+        let mut last_error = None;
+        for _ in 0..SCRUB_ATTEMPTS {
+            let Some((first, end, removals)) = self.tail(bounds) else {
+                return Ok(());
+            };
+            let error = match disk.verify_files(first..end, &mut *pace) {
+                Ok(()) => return Ok(()),
+                Err(error) => error,
+            };
+            let is_damage = matches!(
+                error.kind(),
+                io::ErrorKind::InvalidData | io::ErrorKind::NotFound
+            );
+            if is_damage && self.tail(|tail| tail.removals) == Some(removals) {
+                return Err(ScrubError::Unsound(error));
+            }
+            last_error = Some(error);
         }
+        last_error.map_or(Ok(()), |error| Err(ScrubError::Unable(error)))
     }
 }
 
@@ -179,13 +199,14 @@ impl LogStore {
         options: &Options,
         applied: Option<LogId>,
     ) -> io::Result<Self> {
-        let (engine, witness, tail) = opened.resume_after(applied)?;
+        let (disk, files, witness, tail) = opened.resume_after(applied)?;
         let unreclaimed = tail.first_index();
         let tail = Arc::new(Mutex::new(tail));
         let (sender, queue) = mpsc::channel(QUEUE_JOBS);
         let syncs = Arc::new(Syncs::default());
         let writer = LogWriter {
-            engine: engine.clone(),
+            engine: disk.engine.clone(),
+            files,
             tail: tail.clone(),
             witness,
             queue,
@@ -198,7 +219,7 @@ impl LogStore {
             shared: Arc::new(Shared {
                 thread: writer.start(mode)?,
                 syncs,
-                engine,
+                disk,
                 tail,
                 queue: Some(sender),
                 queue_bytes: Arc::new(Semaphore::new(shares as usize)),
@@ -290,15 +311,11 @@ impl LogStore {
             return Ok(known);
         }
         let mut found = None;
-        scan(
-            &*self.shared.engine,
-            index,
-            index.saturating_add(1),
-            |index, value| {
-                found = Some(StoredEntry::check(index, value)?.position()?);
-                Ok(ControlFlow::Break(()))
-            },
-        )?;
+        let indexes = index..index.saturating_add(1);
+        self.shared.disk.scan(indexes, |stored, _| {
+            found = Some(stored.position()?);
+            Ok(ControlFlow::Break(()))
+        })?;
         found.ok_or_else(|| corrupt(format!("log entry {index} is missing")))
     }
 
@@ -364,16 +381,15 @@ impl LogStore {
         let mut entries = Vec::new();
         let mut limited = false;
         let mut link = before;
-        scan(&*self.shared.engine, from, to, |index, value| {
+        self.shared.disk.scan(from..to, |stored, _| {
             let next = from + entries.len() as u64;
-            if index != next {
+            if stored.index != next {
                 return Err(corrupt(format!("log entry {next} is missing")));
             }
-            if !spend(budget, value.len()) && !entries.is_empty() {
+            if !spend(budget, stored.bytes()) && !entries.is_empty() {
                 limited = true;
                 return Ok(ControlFlow::Break(()));
             }
-            let stored = StoredEntry::check(index, value)?;
             if let Some(link) = link {
                 stored.check_follows(link)?;
             }
@@ -417,37 +433,6 @@ fn stored_size(entry: &Entry) -> usize {
         crate::types::EntryPayload::Normal(payload) => payload.0.len() + 16,
         _ => 64,
     }
-}
-
-/// Calls `each` with index and value of every stored entry in `from..to`.
-pub(super) fn scan(
-    engine: &dyn Engine,
-    from: u64,
-    to: u64,
-    mut each: impl FnMut(u64, &[u8]) -> io::Result<ControlFlow<()>>,
-) -> io::Result<()> {
-    let mut result = Ok(());
-    engine.with_view(&mut |view| {
-        let mut failed = None;
-        // Entries are read once: at a start, or for a follower that lags.
-        let scanned =
-            view.scan_uncached(
-                &entry_key(from),
-                &entry_key(to),
-                &mut |key, value| match index_of(key).and_then(|index| each(index, value)) {
-                    Ok(flow) => flow,
-                    Err(error) => {
-                        failed = Some(error);
-                        ControlFlow::Break(())
-                    }
-                },
-            );
-        result = match failed {
-            Some(error) => Err(error),
-            None => scanned,
-        };
-    })?;
-    result
 }
 
 pub(super) fn purge_writes(from: u64, upto: &ChainPosition) -> Vec<BatchOp> {
@@ -566,20 +551,12 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         I: IntoIterator<Item = Entry> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
-        let entries: Vec<(Entry, Bytes)> = entries
-            .into_iter()
-            .map(|entry| {
-                let body = encode_entry(&entry);
-                (entry, body)
-            })
-            .collect();
-        let bytes = entries
-            .iter()
-            .map(|(_, body)| stored_bytes(body.len()))
-            .sum();
+        let encode = |entry| (Unlinked::new(&entry), entry);
+        let entries: Vec<(Unlinked, Entry)> = entries.into_iter().map(encode).collect();
+        let bytes = entries.iter().map(|(it, _)| it.stored_bytes()).sum();
         self.submit(bytes, None, Done::Flushed(callback), |tail, job| {
             let mut next = tail.last().map(|last| last.log_id.index.saturating_add(1));
-            for (entry, _) in &entries {
+            for (_, entry) in &entries {
                 let index = entry.log_id.index;
                 if next.is_some_and(|next| next != index) {
                     return Err(invalid(format!(
@@ -589,10 +566,11 @@ impl RaftLogStorage<TypeConfig> for LogStore {
                 next = index.checked_add(1);
             }
             let mut writes = Vec::with_capacity(entries.len());
-            for (entry, body) in entries {
-                let (write, link) = put_entry(entry.log_id.index, tail.last_link(), &body);
+            for (encoded, entry) in entries {
+                let bytes = encoded.stored_bytes();
+                let (write, link) = encoded.link(entry.log_id.index, tail.last_link());
                 writes.push(write);
-                tail.push(entry, link, stored_bytes(body.len()), job);
+                tail.push(entry, link, bytes, job);
             }
             let change = tail
                 .last()

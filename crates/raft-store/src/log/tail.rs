@@ -156,6 +156,12 @@ impl LogTail {
         }
     }
 
+    /// The index up to which the database has the same entries as the log, exclusive.
+    pub(super) fn written_end(&self) -> u64 {
+        let unwritten = self.cache.iter().find(|it| it.write_job > self.written);
+        unwritten.map_or_else(|| self.end_index(), |it| it.entry.log_id.index)
+    }
+
     /// The last entry, held or purged.
     pub(super) fn last(&self) -> Option<ChainPosition> {
         self.last

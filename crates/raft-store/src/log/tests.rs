@@ -9,9 +9,10 @@ use bytes::Bytes;
 use openraft::storage::RaftLogReader;
 use proptest::prelude::*;
 
-use super::codec::{START, StoredEntry, entry_key, get_meta, put_entry};
+use super::codec::{FilePlace, START, StoredEntry, Unlinked, entry_key, get_meta};
+use super::reader::DiskLog;
 use super::{LogStore, OpenedLog, WriterMode};
-use crate::codec::encode_entry;
+
 use crate::engine::{BatchOp, Engine, MemDisk, Volume};
 use crate::witness::{self, Witness};
 use crate::{Entry, EntryPayload, Options, Payload, log_id};
@@ -25,7 +26,7 @@ fn chain(ids: &[(u64, u64)]) -> Vec<BatchOp> {
                 log_id: log_id(*term, *index),
                 payload: EntryPayload::Normal(Payload(Bytes::from_static(b"payload"))),
             };
-            let (write, next) = put_entry(*index, link, &encode_entry(&entry));
+            let (write, next) = Unlinked::new(&entry).link(*index, link);
             link = next;
             write
         })
@@ -34,11 +35,11 @@ fn chain(ids: &[(u64, u64)]) -> Vec<BatchOp> {
 
 struct Log {
     engine: Arc<dyn Engine>,
-    volume: Box<dyn Volume>,
+    volume: Arc<dyn Volume>,
 }
 
 fn log(writes: Vec<BatchOp>) -> Log {
-    let volume = Box::new(MemDisk::new().volume());
+    let volume = Arc::new(MemDisk::new().volume());
     volume
         .create_block(witness::NAME, &witness::empty_witness())
         .unwrap();
@@ -54,7 +55,8 @@ impl Log {
         };
         let options = Options::default();
         let witness = Witness::open(self.volume.open_block(witness::NAME)?)?;
-        let opened = OpenedLog::complete(self.engine.clone(), witness, &options)?;
+        let (engine, volume) = (self.engine.clone(), self.volume.clone());
+        let opened = OpenedLog::complete(DiskLog { engine, volume }, witness, &options)?;
         LogStore::start(opened, mode, &options, None)
     }
 
@@ -141,6 +143,10 @@ proptest! {
     ) {
         if let Ok(stored) = StoredEntry::check(index, &noise) {
             let _ = (stored.position(), stored.entry());
+        }
+        let row = [&[3], &noise[..noise.len().min(20)]].concat();
+        if let Some(place) = FilePlace::decode(&row) {
+            prop_assert_eq!(place.encode(), row);
         }
         prop_assert!(get_meta(|_| Ok(Some(noise.clone()))).is_err());
     }

@@ -1,5 +1,6 @@
 //! The log's single writer. It collects all pending jobs into one batch, persists the batch with one fsync of the
-//! durability marker, notifies the waiters, and then writes it to the log, which is synced only occasionally.
+//! durability marker, notifies the waiters, and then writes it to the log, which is synced only occasionally. The
+//! entries of a batch that is too large for the marker are first synced to an entry file.
 //!
 //! Invariants: jobs are written in queue order; no waiter is notified before the whole group is durable; the log and
 //! the marker are written in the order that the `witness` module explains; after a failed write or fsync, nothing more
@@ -10,13 +11,14 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
-use futures::executor::block_on;
 use openraft::storage::IOFlushed;
 use quorate_planted::planted;
+use tokio::runtime::Builder;
 use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
 
 use super::batch;
 use super::codec::{put_committed, put_group};
+use super::files::EntryFiles;
 use super::syncs::Syncs;
 use super::tail::LogTail;
 use crate::engine::{BatchOp, Engine};
@@ -28,6 +30,8 @@ use crate::witness::{BATCH_BYTES_MAX, ChainPosition, Testimony, Witness};
 const GROUP_BYTES: usize = 8 << 20;
 /// Most jobs in a group.
 const GROUP_JOBS: usize = 1024;
+/// A writer that is idle for this long stores the commit index, up to which the log is replayed after a crash.
+const IDLE: Duration = Duration::from_millis(100);
 
 /// Where the writer runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -100,6 +104,7 @@ impl Group {
 
 pub(super) struct LogWriter {
     pub(super) engine: Arc<dyn Engine>,
+    pub(super) files: EntryFiles,
     pub(super) tail: Arc<Mutex<LogTail>>,
     pub(super) witness: Witness,
     pub(super) queue: mpsc::Receiver<WriteJob>,
@@ -118,9 +123,10 @@ struct Group {
     after: Testimony,
 }
 
-/// One of the two places a group is written to.
+/// A place that a group is written to.
 #[derive(Clone, Copy)]
 enum Part {
+    File,
     Log,
     Witness,
 }
@@ -166,14 +172,17 @@ impl LogWriter {
     /// Starts the writer; it ends when the queue's other side is gone and all is written.
     pub(super) fn start(self, mode: WriterMode) -> io::Result<Option<JoinHandle<()>>> {
         match mode {
-            WriterMode::Thread => thread::Builder::new()
-                .name("raft-log".into())
-                .spawn(move || {
+            WriterMode::Thread => {
+                let run = move || {
                     quorate_runtime::tasks::essential_thread("raft-log", || {
-                        block_on(self.run(None))
+                        let timers = Builder::new_current_thread().enable_time().build();
+                        let timers = timers.expect("a runtime without I/O needs no resources");
+                        timers.block_on(self.run(None));
                     });
-                })
-                .map(Some),
+                };
+                let thread = thread::Builder::new().name("raft-log".into());
+                thread.spawn(run).map(Some)
+            }
             WriterMode::Task { sync_latency } => {
                 let runtime = tokio::runtime::Handle::try_current().map_err(io::Error::other)?;
                 runtime.spawn(self.run(Some(sync_latency)));
@@ -184,45 +193,61 @@ impl LogWriter {
 
     /// With `latency` each sync takes that long in tokio's time, and none is timed.
     async fn run(mut self, latency: Option<Duration>) {
-        while let Some(first) = self.queue.recv().await {
+        while let Some(first) = self.next_job(latency.is_none()).await {
             let jobs = self.gather(first);
             if latency.is_none() {
                 LOG_GROUP_JOBS.record(jobs.len() as f64);
             }
             let mut group = self.group(jobs);
-            let order = match group.encoded {
-                Some(_) => [Part::Witness, Part::Log],
-                None => [Part::Log, Part::Witness],
-            };
-            for part in order {
-                let is_synced = self.is_synced(part, &group);
-                if let Some(latency) = latency.filter(|latency| is_synced && !latency.is_zero()) {
-                    tokio::time::sleep(latency).await;
-                }
-                let written = self.write(part, &mut group, is_synced, latency.is_none());
-                if let Err(error) = written {
-                    self.fail(&mut group, &error);
-                    break;
-                }
-                // The witness has the whole group now, or the log had it before.
-                if matches!(part, Part::Witness) {
-                    group.tell(&Ok(()));
-                }
-            }
-            if let Some(last) = group.jobs.last()
-                && self.hold().check().is_ok()
-            {
+            if let Err(error) = self.persist(&mut group, latency).await {
+                self.fail(&mut group, &error);
+            } else if let Some(last) = group.jobs.last() {
                 self.hold().mark_written(last.number);
                 self.reclaim(group.jobs);
             }
         }
         if latency.is_none() {
-            self.leave();
+            self.save_committed();
+            self.files.keep_spare(0);
         }
     }
 
+    /// Waits for a job. A thread does its periodic work meanwhile, which a simulated disk does not need.
+    async fn next_job(&mut self, is_thread: bool) -> Option<WriteJob> {
+        if !is_thread {
+            return self.queue.recv().await;
+        }
+        loop {
+            self.files.expire_spare();
+            match tokio::time::timeout(IDLE, self.queue.recv()).await {
+                Ok(job) => return job,
+                Err(_) => self.save_committed(),
+            }
+        }
+    }
+
+    /// Makes a group durable, and notifies its waiters as early as possible.
+    async fn persist(&mut self, group: &mut Group, latency: Option<Duration>) -> io::Result<()> {
+        if group.encoded.is_none() && self.files.are_allowed() {
+            self.write(Part::File, group, latency).await?;
+            group.encoded = batch::encode(&group.batch, BATCH_BYTES_MAX);
+        }
+        self.files.follow(&group.batch);
+        if group.encoded.is_some() {
+            self.write(Part::Witness, group, latency).await?;
+            group.tell(&Ok(()));
+            self.write(Part::Log, group, latency).await?;
+        } else {
+            self.write(Part::Log, group, latency).await?;
+            self.write(Part::Witness, group, latency).await?;
+            group.tell(&Ok(()));
+        }
+        self.files.release();
+        Ok(())
+    }
+
     /// Writes how far the log is committed, which otherwise waits for the next group.
-    fn leave(&self) {
+    fn save_committed(&self) {
         let last = self.witness.testimony().last.map(|last| last.log_id);
         let committed = {
             let mut tail = self.hold();
@@ -271,22 +296,26 @@ impl LogWriter {
     /// Whether writing this part of a group syncs it.
     fn is_synced(&self, part: Part, group: &Group) -> bool {
         match part {
-            Part::Witness => true,
+            Part::File | Part::Witness => true,
             Part::Log => group.encoded.is_none() || self.witness.is_full(),
         }
     }
 
-    fn write(
+    async fn write(
         &mut self,
         part: Part,
         group: &mut Group,
-        is_synced: bool,
-        timed: bool,
+        latency: Option<Duration>,
     ) -> io::Result<()> {
+        let is_synced = self.is_synced(part, group);
+        if let Some(latency) = latency.filter(|latency| is_synced && !latency.is_zero()) {
+            tokio::time::sleep(latency).await;
+        }
         self.hold().check()?;
         let syncs = self.syncs.clone();
         let started = Instant::now();
         let mut write = || match part {
+            Part::File => self.files.write(&mut group.batch),
             Part::Witness => self.witness.record(group.after, group.encoded.as_deref()),
             Part::Log => {
                 if let Some(before) = group.before.filter(|_| group.encoded.is_none()) {
@@ -304,13 +333,13 @@ impl LogWriter {
                 Ok(())
             }
         };
-        if !timed {
+        if latency.is_some() {
             return write();
         }
         let written = syncs.time(is_synced, write);
         let took = started.elapsed().as_secs_f64();
         match part {
-            Part::Log => LOG_WRITE_SECONDS.record(took),
+            Part::File | Part::Log => LOG_WRITE_SECONDS.record(took),
             Part::Witness => {
                 LOG_WITNESS_SECONDS.record(took);
                 ETCD_FSYNC_SECONDS.record(took);

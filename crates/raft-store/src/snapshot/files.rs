@@ -39,6 +39,10 @@ pub struct DatabaseFile {
 }
 
 impl DatabaseFile {
+    pub(super) fn is_blob(&self) -> bool {
+        self.name.ends_with(".blob")
+    }
+
     /// A file that a snapshot says it has.
     pub(super) fn from_manifest(name: String, bytes: u64) -> io::Result<Self> {
         if is_part(&name) {
@@ -54,6 +58,7 @@ impl DatabaseFile {
 fn is_part(name: &str) -> bool {
     let number = name
         .strip_suffix(".sst")
+        .or_else(|| name.strip_suffix(".blob"))
         .or_else(|| name.strip_suffix(".log"))
         .or_else(|| name.strip_prefix("MANIFEST-"));
     let is_number = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
@@ -207,6 +212,9 @@ impl Unpacking {
                 "a file-based snapshot requires a disk",
             )
         })?;
+        if files.iter().any(DatabaseFile::is_blob) {
+            volume.upgrade()?;
+        }
         fs::create_dir(&folder)?;
         let unpacking = Self {
             volume: volume.clone(),
@@ -276,7 +284,13 @@ mod tests {
 
     #[test]
     fn only_names_of_a_database_are_taken() {
-        for name in ["CURRENT", "000012.sst", "000013.log", "MANIFEST-000004"] {
+        for name in [
+            "CURRENT",
+            "000012.sst",
+            "000013.log",
+            "000014.blob",
+            "MANIFEST-000004",
+        ] {
             assert!(
                 DatabaseFile::from_manifest(name.to_owned(), 1).is_ok(),
                 "{name}"

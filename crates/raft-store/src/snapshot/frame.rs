@@ -15,8 +15,11 @@ use std::io;
 
 use bytes::{Buf, Bytes, BytesMut};
 
-/// The newest format this release reads: snapshots of files.
-pub const SNAPSHOT_FORMAT: u32 = 2;
+/// The newest format this release reads: snapshots of files, among which are blob files.
+pub const SNAPSHOT_FORMAT: u32 = 3;
+/// The format of snapshots of files without blob files, which earlier releases read. It is also the format in every
+/// file's header, which is written before the files are known; the manifest has the exact one.
+pub(super) const FILES_FORMAT: u32 = 2;
 /// The format of snapshots of rows.
 pub(super) const ROWS_FORMAT: u32 = 1;
 
@@ -61,7 +64,7 @@ pub(super) fn number(bytes: &[u8]) -> u32 {
 
 /// What a snapshot file begins with.
 pub fn snapshot_file_head() -> [u8; 20] {
-    head_of(SNAPSHOT_FORMAT)
+    head_of(FILES_FORMAT)
 }
 
 pub(super) fn head_of(format: u32) -> [u8; FILE_HEAD] {

@@ -22,15 +22,12 @@ use crate::identity::{self, DataDir, DataDirError, DataDirIdentity};
 use crate::log::LogStore;
 use crate::machine::StateMachine;
 use crate::snapshot::SnapshotManifest;
-use crate::state::{AppliedState, StagedSnapshot, StateStore};
+use crate::state::{AppliedState, REPLAY_BYTES, StagedSnapshot, StateStore};
 use crate::types::{
     Entry, EntryPayload, LogId, MemberId, Membership, Payload, TypeConfig, Vote, log_id,
     payload_bytes, term_of,
 };
 use crate::{MemDisk, OpenError, Options, ReadView};
-
-/// Bytes of entries after which a replay writes. Larger writes spend their time on page faults and cache misses.
-const REPLAY_BYTES: usize = 128 << 10;
 
 /// Why a member cannot be restored.
 #[derive(Debug, thiserror::Error)]

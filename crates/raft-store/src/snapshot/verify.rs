@@ -55,7 +55,10 @@ impl SnapshotManifest {
     /// The same, of a snapshot of files.
     pub(super) fn with_files(self, files: Vec<DatabaseFile>) -> Self {
         Self {
-            format: frame::SNAPSHOT_FORMAT,
+            format: match files.iter().any(DatabaseFile::is_blob) {
+                true => frame::SNAPSHOT_FORMAT,
+                false => frame::FILES_FORMAT,
+            },
             files,
             ..self
         }

@@ -44,10 +44,22 @@ impl Database {
         })
     }
 
+    /// The same database through another engine, which wraps this one.
+    pub(crate) fn with_engine(
+        &self,
+        wrap: impl FnOnce(Arc<dyn Engine>) -> Arc<dyn Engine>,
+    ) -> Arc<Self> {
+        let engine = wrap(self.shared_engine().clone());
+        Self::wrap(&self.volume, self.name.clone(), engine)
+    }
+
     pub(crate) fn engine(&self) -> &dyn Engine {
-        self.engine
-            .as_deref()
-            .expect("the engine is taken in drop only")
+        &**self.shared_engine()
+    }
+
+    fn shared_engine(&self) -> &Arc<dyn Engine> {
+        let engine = self.engine.as_ref();
+        engine.expect("the engine is taken in drop only")
     }
 
     pub(crate) fn volume(&self) -> &Arc<dyn Volume> {

@@ -6,7 +6,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use futures::StreamExt;
 
-use super::{AppliedState, StateStore};
+use super::{Position, StateStore};
 use crate::engine::{EachRow, ReadView, ScrubError, ScrubThrottle, background_pace};
 use crate::machine::StateMachine;
 use crate::snapshot::from_aside;
@@ -28,7 +28,7 @@ pub struct StateMark {
 
 impl StateMark {
     /// The mark at a position, if that is one to be marked.
-    pub(crate) fn of(applied: &AppliedState) -> Option<Self> {
+    pub(crate) fn of(applied: &Position) -> Option<Self> {
         let index = applied
             .index()
             .filter(|index| index.is_multiple_of(MARK_ENTRIES))?;

@@ -7,6 +7,7 @@
 use std::io;
 use std::sync::Arc;
 
+use super::Position;
 use super::database::Database;
 use super::tables::{self, MachineView};
 use crate::engine::{BatchOp, Volume};
@@ -140,8 +141,8 @@ impl StagedSnapshot {
             _ => return Err(refused("it ended before its first frame")),
         };
         let applied = told.clone();
-        let engine = db.engine();
-        engine.write(vec![tables::write_applied(&applied)], false)?;
+        let (engine, position) = (db.engine(), Position::new(applied.clone()));
+        engine.write(vec![tables::write_applied(&position)], false)?;
         engine.flush()?;
         Ok(Staged {
             data: SnapshotData::new(db, applied),

@@ -17,7 +17,7 @@ use tokio::sync::{mpsc, watch};
 use super::database::Database;
 use super::health::{StateHealth, Watched};
 use super::tables::{MachineView, read_applied};
-use super::{AppliedState, SnapshotTransfers, StagedSnapshot, StateMark, Stored};
+use super::{AppliedState, Position, SnapshotTransfers, StagedSnapshot, StateMark, Stored};
 use crate::OpenError;
 use crate::engine::{ReadView, ViewTask, Volume};
 use crate::machine::{AppliedEntry, Commit, StateMachine};
@@ -47,7 +47,7 @@ fn hold<T>(lock: &Mutex<T>) -> MutexGuard<'_, T> {
 pub(crate) struct StateShared {
     volume: Arc<dyn Volume>,
     db: RwLock<Arc<Database>>,
-    applied: RwLock<AppliedState>,
+    applied: RwLock<Position>,
     /// The last entry that the machine is done with.
     done: watch::Sender<u64>,
     newest: Mutex<Option<SnapshotData>>,
@@ -65,11 +65,11 @@ impl StateShared {
         self.notes.mark(mark);
     }
 
-    pub(crate) fn publish(&self, applied: AppliedState) {
+    pub(crate) fn publish(&self, applied: Position) {
         *self.applied.write().unwrap_or_else(PoisonError::into_inner) = applied;
     }
 
-    fn applied(&self) -> AppliedState {
+    fn position(&self) -> Position {
         self.applied
             .read()
             .unwrap_or_else(PoisonError::into_inner)
@@ -239,19 +239,25 @@ impl<M: StateMachine> StateStore<M> {
                 volume.remove(&name)?;
             }
         }
-        let db = Database::create(&volume, live)?;
-        let applied = db.applied()?;
-        let newest = newest_snapshot(&volume)?;
+        let store = Self::over(Database::create(&volume, live)?, machine)?;
+        *hold(&store.shared.newest) = newest_snapshot(&volume)?;
+        store.shared.next_state.store(last + 1, Ordering::Relaxed);
+        Ok(store)
+    }
+
+    /// Loads the machine from an open database.
+    pub(crate) fn over(db: Arc<Database>, machine: Arc<M>) -> io::Result<Self> {
+        let applied = Position::new(db.applied()?);
         let store = Self {
             machine,
             shared: Arc::new(StateShared {
-                volume,
+                volume: db.volume().clone(),
                 db: RwLock::new(db.clone()),
                 applied: RwLock::new(applied),
                 done: watch::Sender::default(),
-                newest: Mutex::new(newest),
+                newest: Mutex::default(),
                 newest_replaces: AtomicBool::new(false),
-                next_state: AtomicU64::new(last + 1),
+                next_state: AtomicU64::new(1),
                 next_build: AtomicU64::new(1),
                 notes: Arc::default(),
                 transfers: SnapshotTransfers::default(),
@@ -269,7 +275,22 @@ impl<M: StateMachine> StateStore<M> {
 
     /// How far the state has been brought.
     pub fn applied(&self) -> AppliedState {
-        self.shared.applied()
+        self.shared.position().to_applied()
+    }
+
+    /// The last entry applied. Unlike [`applied`](Self::applied), it does not copy the membership.
+    pub fn applied_log_id(&self) -> Option<LogId> {
+        self.shared.position().log_id
+    }
+
+    /// Converts the directory to [`FORMAT_VERSION`](crate::FORMAT_VERSION), unless it has that format. Earlier releases
+    /// cannot open it afterwards. Existing files stay as they are, and reads and writes continue.
+    ///
+    /// # Errors
+    /// The disk is full or has failed. The call can be repeated.
+    pub fn upgrade_format(&self) -> io::Result<()> {
+        self.shared.volume.upgrade()?;
+        self.shared.db().engine().upgrade()
     }
 
     /// Waits until the entry at `index` is applied: its rows are written, and the machine is done with it. Nothing
@@ -378,12 +399,16 @@ impl<M: StateMachine> StateStore<M> {
             self.shared.volume.write_pointer(db.name())?;
             // Closed when readers may look again.
             old = Some(self.shared.replace(db.clone()));
-            self.shared.publish(applied.clone());
+            self.shared.publish(Position::new(applied.clone()));
             Ok(())
         };
         db.view(|view| self.machine.install(&MachineView(view), &mut swap))?;
         self.shared.tell_done();
         drop(old);
+        // The directory may have been upgraded while the snapshot was received.
+        if self.shared.volume.is_upgraded() {
+            db.engine().upgrade()?;
+        }
         self.build()?;
         Ok(())
     }
@@ -416,20 +441,21 @@ impl<M: StateMachine> StateStore<M> {
     /// its reply.
     pub(crate) fn apply_entries(&self, entries: Vec<(Entry, bool)>) -> io::Result<Vec<Bytes>> {
         let db = self.shared.db();
-        let mut applied = self.applied();
-        let mut commit = Commit::new(&db, &self.shared, applied.clone());
-        let mut run = Vec::new();
+        let position = self.shared.position();
+        let mut last = position.index();
+        let mut commit = Commit::new(&db, &self.shared, position);
+        let mut run = Vec::with_capacity(entries.len());
         for (entry, is_awaited) in entries {
             let log_id = entry.log_id;
             // Reading the log finds missing entries. They are allowed here, because openraft's test suite applies
             // entries with gaps.
-            if applied.index().is_some_and(|index| index >= log_id.index) {
+            if last.is_some_and(|index| index >= log_id.index) {
                 return Err(io::Error::new(
                     io::ErrorKind::InvalidData,
                     format!("entry {log_id} is already applied"),
                 ));
             }
-            applied.log_id = Some(log_id);
+            last = Some(log_id.index);
             match entry.payload {
                 EntryPayload::Normal(payload) => run.push(AppliedEntry {
                     log_id,

@@ -8,7 +8,7 @@ use std::ops::ControlFlow;
 use bytes::Bytes;
 use prost::Message;
 
-use super::AppliedState;
+use super::{AppliedState, Position};
 use crate::codec::{self, CodecError, proto};
 use crate::engine::{BatchOp, EachRow, ReadView};
 use crate::machine::RowChange;
@@ -25,16 +25,23 @@ pub(crate) fn machine_key(key: &[u8]) -> Vec<u8> {
     full
 }
 
+/// Like [`machine_key`]. It allocates nothing if the key has a spare byte.
+fn into_machine_key(mut key: Vec<u8>) -> Vec<u8> {
+    key.reserve_exact(1);
+    key.insert(0, MACHINE);
+    key
+}
+
 /// What sets or removes a row; nothing for a copied one, whose value is to be read first.
 pub(crate) fn write_of(row: RowChange) -> Option<BatchOp> {
     Some(match row {
         RowChange::Copy { .. } => return None,
         RowChange::Put { key, value } => BatchOp::Put {
-            key: machine_key(&key),
+            key: into_machine_key(key),
             value,
         },
         RowChange::Delete { key } => BatchOp::Delete {
-            key: machine_key(&key),
+            key: into_machine_key(key),
         },
         RowChange::DeleteRange { from, to } => BatchOp::DeleteRange {
             from: machine_key(&from),
@@ -63,10 +70,10 @@ pub(crate) fn get_applied(meta: proto::StateMeta) -> io::Result<AppliedState> {
     })
 }
 
-pub(crate) fn write_applied(applied: &AppliedState) -> BatchOp {
+pub(crate) fn write_applied(applied: &Position) -> BatchOp {
     BatchOp::Put {
         key: META.to_vec(),
-        value: add_checksum(META, &put_applied(applied).encode_to_vec()),
+        value: add_checksum(META, &applied.encode()),
     }
 }
 

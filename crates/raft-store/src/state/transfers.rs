@@ -21,19 +21,28 @@ pub struct SnapshotTransfers(Arc<Mutex<Sent>>);
 struct Sent {
     under_way: usize,
     last_ended: Option<Instant>,
+    /// How long the last transfer took.
+    last_took: Duration,
     /// The next snapshot is built even if a receiver needs the log.
     overruled: bool,
 }
 
 /// A transfer, until it is dropped.
 #[derive(Debug)]
-pub struct SnapshotTransfer(SnapshotTransfers);
+pub struct SnapshotTransfer(SnapshotTransfers, Instant);
 
 impl SnapshotTransfers {
     /// Counts a transfer that begins now.
     pub fn begin(&self) -> SnapshotTransfer {
         self.sent().under_way += 1;
-        SnapshotTransfer(self.clone())
+        SnapshotTransfer(self.clone(), Instant::now())
+    }
+
+    /// Whether a member is receiving a snapshot, or may still be catching up with the entries written meanwhile.
+    pub fn is_catching_up(&self) -> bool {
+        let sent = self.sent();
+        let patience = GRACE.max(sent.last_took);
+        sent.under_way > 0 || sent.last_ended.is_some_and(|at| at.elapsed() < patience)
     }
 
     /// Allows the next snapshot even if a receiver needs the log, because the log has become too long.
@@ -59,6 +68,7 @@ impl Drop for SnapshotTransfer {
         let mut sent = self.0.sent();
         sent.under_way -= 1;
         sent.last_ended = Some(Instant::now());
+        sent.last_took = self.1.elapsed();
     }
 }
 

@@ -39,15 +39,11 @@ enum Task {
 }
 
 fn entries(term: u64, indexes: std::ops::Range<u64>) -> Vec<Entry> {
-    indexes
-        .map(|index| {
-            normal(
-                term,
-                index,
-                &format!("key-{:02}=value {term}.{index}", index % 7),
-            )
-        })
-        .collect()
+    // The groups of these terms go to entry files.
+    let padding = ".".repeat(if matches!(term, 2 | 9) { 20_000 } else { 0 });
+    let text = |index| format!("key-{:02}=value {term}.{index}{padding}", index % 7);
+    let entry = |index| normal(term, index, &text(index));
+    indexes.map(entry).collect()
 }
 
 /// A life of a member: leaders change, its log is truncated and purged, it is far behind once.

@@ -14,7 +14,7 @@ use quorate_raft_store::{
 };
 use tempfile::TempDir;
 
-use crate::fixture::{Folder, Kv, Stores, append, apply, normal, small};
+use crate::fixture::{Folder, Kv, Stores, append, apply, copy, normal, small};
 
 fn entries() -> Vec<Entry> {
     (0..300)
@@ -40,19 +40,6 @@ async fn member() -> Folder {
     }
     log.save_vote(&vote()).await.unwrap();
     folder
-}
-
-fn copy(from: &Path, to: &Path) {
-    fs::create_dir_all(to).unwrap();
-    for item in fs::read_dir(from).unwrap() {
-        let item = item.unwrap();
-        let target = to.join(item.file_name());
-        if item.file_type().unwrap().is_dir() {
-            copy(&item.path(), &target);
-        } else {
-            fs::copy(item.path(), target).unwrap();
-        }
-    }
 }
 
 /// The largest file in `log/` whose name contains `part`.

@@ -1,8 +1,10 @@
 //! A key/value machine, and short ways to open and fill stores.
 
 use std::collections::BTreeMap;
+use std::fs;
 use std::io;
 use std::ops::ControlFlow;
+use std::path::Path;
 use std::sync::{Arc, RwLock};
 use std::time::Duration;
 
@@ -82,11 +84,15 @@ pub struct Folder(pub TempDir);
 
 impl Folder {
     pub fn new() -> Self {
+        Self::of_format(FORMAT_VERSION)
+    }
+
+    pub fn of_format(format_version: u32) -> Self {
         let folder = Self(TempDir::new().unwrap());
         folder
             .dir()
             .init(DataDirIdentity {
-                format_version: FORMAT_VERSION,
+                format_version,
                 cluster_id: "test".into(),
                 node_id: MemberId(1),
             })
@@ -175,4 +181,35 @@ pub fn rows(state: &StateStore<Kv>) -> Rows {
     let stored = state.with_view(scan).unwrap().unwrap();
     assert_eq!(*state.machine().rows.read().unwrap(), stored);
     stored
+}
+
+/// Entries that do not compress.
+pub fn bulky(term: u64, indexes: std::ops::Range<u64>) -> Vec<Entry> {
+    let mut state = 1u64;
+    indexes
+        .map(|index| {
+            let noise: String = (0..512)
+                .map(|_| {
+                    state = state
+                        .wrapping_mul(6_364_136_223_846_793_005)
+                        .wrapping_add(1);
+                    format!("{:08x}", state >> 32)
+                })
+                .collect();
+            normal(term, index, &format!("k={noise}"))
+        })
+        .collect()
+}
+
+pub fn copy(from: &Path, to: &Path) {
+    fs::create_dir_all(to).unwrap();
+    for item in fs::read_dir(from).unwrap() {
+        let item = item.unwrap();
+        let target = to.join(item.file_name());
+        if item.file_type().unwrap().is_dir() {
+            copy(&item.path(), &target);
+        } else {
+            fs::copy(item.path(), target).unwrap();
+        }
+    }
 }

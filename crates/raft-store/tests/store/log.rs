@@ -7,12 +7,15 @@ use futures::StreamExt;
 use openraft::storage::{IOFlushed, RaftLogReader, RaftLogStorage};
 use openraft::type_config::TypeConfigExt;
 use proptest::prelude::*;
+use quorate_raft_store::OLDEST_FORMAT;
 use quorate_raft_store::{
     Entry, EntryPayload, LogId, LogStore, MemDisk, MemberId, OpenError, TypeConfig, Vote, log_id,
     open_mem,
 };
 
-use crate::fixture::{Folder, Stores, append, apply, built, history, normal, open_disk, small};
+use crate::fixture::{
+    Folder, Stores, append, apply, built, bulky, history, normal, open_disk, small,
+};
 
 #[derive(Clone, Debug)]
 enum Op {
@@ -292,27 +295,10 @@ fn bytes_in(folder: &std::path::Path) -> u64 {
         .sum()
 }
 
-/// Entries that do not compress.
-fn bulky(term: u64, indexes: std::ops::Range<u64>) -> Vec<Entry> {
-    let mut state = 1u64;
-    indexes
-        .map(|index| {
-            let noise: String = (0..512)
-                .map(|_| {
-                    state = state
-                        .wrapping_mul(6_364_136_223_846_793_005)
-                        .wrapping_add(1);
-                    format!("{:08x}", state >> 32)
-                })
-                .collect();
-            normal(term, index, &format!("k={noise}"))
-        })
-        .collect()
-}
-
 #[tokio::test]
 async fn the_space_of_purged_and_truncated_entries_is_given_back() {
-    let folder = Folder::new();
+    // `large_values` has the same test for entry files.
+    let folder = Folder::of_format(OLDEST_FORMAT);
     let on_disk = || bytes_in(&folder.0.path().join("log"));
     let entries = bulky(1, 0..5000);
     let (mut log, mut state) = folder.open();

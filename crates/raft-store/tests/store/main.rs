@@ -8,6 +8,7 @@ mod damage;
 mod fixture;
 mod fuzz;
 mod identity;
+mod large_values;
 mod log;
 mod notes;
 mod raft;

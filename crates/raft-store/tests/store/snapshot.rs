@@ -10,8 +10,8 @@ use futures::StreamExt;
 use openraft::storage::RaftStateMachine;
 use proptest::prelude::*;
 use quorate_raft_store::{
-    AppliedEntry, Commit, MemDisk, MemberId, ReadView, SNAPSHOT_FORMAT, SnapshotContent,
-    SnapshotCutter, SnapshotData, SnapshotOrigin, SnapshotReceiver, SnapshotScan, SnapshotSummary,
+    AppliedEntry, Commit, MemDisk, MemberId, ReadView, SnapshotContent, SnapshotCutter,
+    SnapshotData, SnapshotOrigin, SnapshotReceiver, SnapshotScan, SnapshotSummary,
     SnapshotVerifier, StateHash, StateHasher, StateMachine, StateStore, open_mem,
     snapshot_file_head, snapshot_frame_number,
 };
@@ -371,7 +371,7 @@ async fn files_of_a_state_are_whole_or_refused() {
     let frames = read_out(&state).await;
     let sound = file_of(frames.clone());
     let summary = read(&sound, 1000).unwrap();
-    assert_eq!(summary.manifest.format, SNAPSHOT_FORMAT);
+    assert_eq!(summary.manifest.format, 2, "it has no blob file");
     assert!(matches!(&summary.content, SnapshotContent::Files(files) if files.len() > 2));
     refuses_changed_bytes(&sound);
     for missing in 0..frames.len() {

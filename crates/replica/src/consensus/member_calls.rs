@@ -47,8 +47,8 @@ impl AppendRequest {
     ///
     /// # Errors
     /// `Malformed`, or `Unavailable`: the sender's term is over.
-    pub fn decode(body: &[u8]) -> Result<Self, RaftCallError> {
-        let request = codec::decode_append_request(body).map_err(malformed)?;
+    pub fn decode(body: &Bytes) -> Result<Self, RaftCallError> {
+        let request = codec::decode_shared_append_request(body.clone()).map_err(malformed)?;
         if commits_a_later_term(&request) {
             return Err(RaftCallError::Unavailable(
                 "these entries are from an earlier term than the committed entry in the same message"

@@ -3,7 +3,7 @@
 use std::io;
 
 use quorate_etcd::log;
-use quorate_meta::command::{Command, EntryError, decode_entry};
+use quorate_meta::command::{Command, EntryError, decode_shared_entry};
 use quorate_meta::pb;
 use quorate_raft_store::{AppliedEntry, LogId};
 
@@ -30,7 +30,7 @@ impl DecodedEntry {
     pub(super) fn read(entry: &AppliedEntry) -> io::Result<Self> {
         let log_id = entry.log_id;
         let pb::Entry { commands, wall_ms } =
-            decode_entry(&entry.payload).map_err(|error| unreadable(&log_id, &error))?;
+            decode_shared_entry(&entry.payload).map_err(|error| unreadable(&log_id, &error))?;
         let read = |stamped: pb::Stamped| EntryCommand {
             change: etcd_change(&stamped),
             stamped,

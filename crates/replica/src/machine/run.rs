@@ -12,6 +12,7 @@ use quorate_etcd::{ApplyResult, EachRow, FeatureRules, Rows, StoreWrite, log};
 use quorate_meta::Ts;
 use quorate_raft_store::runtime::run_blocking;
 use quorate_raft_store::{Commit, LogId, ReadView, RowChange, Stored, scan_changed};
+use smallvec::SmallVec;
 
 use super::etcd::is_wide;
 use super::known_rows::KnownRows;
@@ -27,8 +28,11 @@ pub(super) struct Run {
     /// The rows of the entry that is being decided.
     rows: Vec<RowChange>,
     /// The last change of each row behind etcd's API.
-    last: BTreeMap<Vec<u8>, Place>,
+    last: BTreeMap<RowKey, Place>,
 }
+
+/// Most keys need no allocation.
+type RowKey = SmallVec<[u8; 64]>;
 
 struct Decided {
     log_id: LogId,
@@ -87,7 +91,7 @@ impl Run {
     /// Turns the copy of a row that this run has changed into a plain write: commit can only copy stored rows.
     fn read_changed(&self, write: &mut StoreWrite) -> io::Result<()> {
         if let StoreWrite::Copy { key, from, end } = write
-            && self.last.contains_key(from)
+            && self.last.contains_key(&from[..])
         {
             let mut value = self.get(from)?.unwrap_or_default();
             value.append(end);
@@ -106,14 +110,14 @@ impl Run {
             entry: self.decided.len(),
             row: self.rows.len(),
         };
-        match self.last.get_mut(key) {
+        match self.last.get_mut(&key[..]) {
             Some(last) if last.entry == place.entry => {
                 self.rows[last.row] = row_of(write);
                 return;
             }
             Some(last) => *last = place,
             None => {
-                self.last.insert(key.clone(), place);
+                self.last.insert(RowKey::from_slice(key), place);
             }
         }
         self.rows.push(row_of(write));

@@ -270,7 +270,7 @@ pub(super) async fn join(
     let request = JoinRequest {
         cluster_id: replica.identity().cluster_id.clone(),
         node_id: node.0,
-        feature_level: 0,
+        feature_level: replica.node().state().feature_level(),
     };
     peer::join(address, request, host.options(), RPC_TIMEOUT)
         .await

@@ -21,14 +21,23 @@ pub(super) async fn watch(host: &Host, replica: &Replica) -> Infallible {
         };
         metrics::log_size(stats.entries, stats.bytes);
         let has_disk_space = replica.health().has_disk_space();
-        let limit = if has_disk_space { limit } else { 0 };
+        let consensus = replica.consensus();
+        let limit = match (
+            has_disk_space,
+            consensus.store().transfers().is_catching_up(),
+        ) {
+            (false, _) => 0,
+            // A large snapshot takes minutes. If the entries after it were purged meanwhile, the receiver would need
+            // another one, and never catch up.
+            (true, true) => limit.max(consensus.store().disk_bytes() / 2),
+            (true, false) => limit,
+        };
         if stats.bytes <= limit {
             continue;
         }
         let kept_from = replica.log().index_within(limit / 2).unwrap_or(0);
-        let consensus = replica.consensus();
         // Only applied entries are purged.
-        let applied = consensus.store().applied().index().unwrap_or(0);
+        let applied = replica.node().applied_index();
         let upto = kept_from.saturating_sub(1).min(applied);
         if upto < stats.first {
             continue;

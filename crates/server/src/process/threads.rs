@@ -3,7 +3,7 @@
 //! The runtime in which [`run`](crate::run) is called serves Raft: openraft, the peer connections, the peer port and
 //! the health port. Client requests run in a second runtime, so a CPU-heavy request cannot delay Raft's heartbeats. The
 //! DataCoord's loops and the connections of data nodes run in a third, so writers do not queue behind them. A fourth
-//! responds to the health checks of sidecars.
+//! seals and flushes segments and sends the requests to data nodes, and a fifth responds to the health checks of sidecars.
 
 use std::convert::Infallible;
 use std::io;
@@ -58,6 +58,7 @@ pub(crate) struct Handles {
     pub(crate) raft: Handle,
     pub(crate) requests: Handle,
     pub(crate) background: Handle,
+    pub(crate) dispatch: Handle,
     pub(crate) probes: Handle,
 }
 
@@ -98,6 +99,7 @@ async fn sample_delay(threads: &'static str) -> Infallible {
 pub(crate) struct Runtimes {
     requests: OwnRuntime,
     background: OwnRuntime,
+    dispatch: OwnRuntime,
     probes: OwnRuntime,
 }
 
@@ -107,6 +109,7 @@ impl Runtimes {
         Ok(Self {
             requests: OwnRuntime::start("calls", workers)?,
             background: OwnRuntime::start("background", Some(for_background()))?,
+            dispatch: OwnRuntime::start("dispatch", Some(1))?,
             probes: OwnRuntime::start("probes", Some(1))?,
         })
     }
@@ -117,6 +120,7 @@ impl Runtimes {
             raft: Handle::current(),
             requests: self.requests.handle.clone(),
             background: self.background.handle.clone(),
+            dispatch: self.dispatch.handle.clone(),
             probes: self.probes.handle.clone(),
         }
     }

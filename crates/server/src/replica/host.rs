@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use quorate_admin::alarm::Alarms;
+use quorate_meta::feature;
 use quorate_raft_store::{DataDir, DataDirIdentity, MemberId};
 use quorate_replica::Timing;
 use quorate_rpc::channel::ChannelOptions;
@@ -264,7 +265,10 @@ impl Host {
                 None => self
                     .data_dir
                     .init(DataDirIdentity {
-                        format_version: quorate_raft_store::FORMAT_VERSION,
+                        format_version: match request.feature_level >= feature::VALUE_FILES {
+                            true => quorate_raft_store::FORMAT_VERSION,
+                            false => quorate_raft_store::OLDEST_FORMAT,
+                        },
                         cluster_id: cluster_id.to_owned(),
                         node_id,
                     })

@@ -5,12 +5,12 @@ use std::sync::Arc;
 use quorate_admin::Admin;
 use quorate_admin::alarm::Alarms;
 use quorate_backup::Backup;
+use quorate_coord::Runtimes;
 use quorate_coord::{BackupRetention, Clients, Coordinator};
 use quorate_etcd_server::EtcdServer;
 use quorate_leadership::Node;
 use quorate_replica::Consensus;
 use quorate_replica::clock::Clocks;
-use tokio::runtime::Handle;
 
 use crate::config::Config;
 
@@ -30,15 +30,16 @@ pub struct Subsystems {
 
 impl Subsystems {
     /// Starts the subsystems. The proposer and the etcd server's loops run in the current runtime, and the other
-    /// subsystems' loops in `background`.
+    /// subsystems' loops in `runtimes`.
     pub fn start(
         config: &Config,
         consensus: Consensus,
         clocks: Arc<dyn Clocks>,
         clients: Clients,
         alarms: Arc<Alarms>,
-        background: &Handle,
+        runtimes: Runtimes,
     ) -> Self {
+        let background = &runtimes.background;
         let node = Node::new(config.leadership(), consensus, clocks);
         let etcd = EtcdServer::new(config.etcd.clone(), node.clone());
         let backup = Backup::new(config.backup(), node.clone(), background.clone());
@@ -55,7 +56,7 @@ impl Subsystems {
             retention,
             clients,
             alarms,
-            background.clone(),
+            runtimes,
         );
         node.start(vec![
             etcd.clone(),

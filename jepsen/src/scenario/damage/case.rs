@@ -14,7 +14,7 @@ pub(super) enum File {
     LogTable,
     LogManifest,
     LogCurrent,
-    StateWal,
+    LogEntries,
     StateTable,
     StateManifest,
     StateCurrent,
@@ -51,8 +51,9 @@ pub(super) const CASES: &[Case] = &[
     case(File::Witness, Damage::FlipMiddle),
     case(File::Witness, Damage::Empty),
     case(File::Witness, Damage::Gone),
-    case(File::StateWal, Damage::Cut),
-    case(File::StateWal, Damage::Gone),
+    case(File::LogEntries, Damage::FlipMiddle),
+    case(File::LogEntries, Damage::Cut),
+    case(File::LogEntries, Damage::Gone),
     case(File::StateTable, Damage::FlipMiddle),
     case(File::StateTable, Damage::CutHalf),
     case(File::StateTable, Damage::Gone),
@@ -73,7 +74,7 @@ impl File {
             File::LogTable => "log SST",
             File::LogManifest => "log MANIFEST",
             File::LogCurrent => "log CURRENT",
-            File::StateWal => "state WAL",
+            File::LogEntries => "log entry file",
             File::StateTable => "state SST",
             File::StateManifest => "state MANIFEST",
             File::StateCurrent => "state CURRENT",
@@ -84,18 +85,6 @@ impl File {
         }
     }
 
-    /// Deletes the write-ahead log of the state if the log's own end is damaged. After a power loss the state lags
-    /// behind the log, so it must not replace what the log lost.
-    pub(super) fn set_back_state(self, data: &Path) -> Result<bool> {
-        if self != File::LogWal {
-            return Ok(false);
-        }
-        for path in files(&state(data)?, "0", ".log")? {
-            fs::remove_file(&path).with_context(|| format!("cannot delete {}", path.display()))?;
-        }
-        Ok(true)
-    }
-
     /// The path of the file: the newest write-ahead log or the largest table, if there are several.
     pub(super) fn locate(self, data: &Path) -> Result<PathBuf> {
         let log = data.join("log");
@@ -104,7 +93,7 @@ impl File {
             File::LogTable => largest(&log)?,
             File::LogManifest => files(&log, "MANIFEST-", "")?.pop(),
             File::LogCurrent => Some(log.join("CURRENT")),
-            File::StateWal => newest(&state(data)?)?,
+            File::LogEntries => files(&log, "", ".entries")?.pop(),
             File::StateTable => largest(&state(data)?)?,
             File::StateManifest => files(&state(data)?, "MANIFEST-", "")?.pop(),
             File::StateCurrent => Some(state(data)?.join("CURRENT")),

@@ -249,7 +249,9 @@ async fn measure(cluster: &Cluster, options: &Options, tasks: &mut JoinSet<()>) 
     let collections = cold::collections(client, options.collections, options.channels).await?;
     let fleet = Arc::new(Fleet::new(&collections)?);
     quorate_runtime::stderr::tell!("starting {} data nodes …", options.nodes);
-    let nodes = cold::data_nodes(cluster, &fleet, options.nodes, tasks).await?;
+    // A real data node does not receive a request behind the heartbeats and ticks of a thousand others.
+    let ports = Apart::start("stub-ports")?;
+    let nodes = cold::data_nodes(cluster, &fleet, options.nodes, &ports, tasks).await?;
     quorate_runtime::stderr::tell!("assigning {} channels …", options.channels);
     let assigned = cold::assign(client, &fleet).await?;
     quorate_runtime::stderr::tell!("filling up to {} segments …", options.segments);

@@ -11,6 +11,7 @@ pub mod keys;
 mod load;
 mod member;
 pub mod milvus;
+mod puts;
 mod servers;
 mod watchers;
 
@@ -28,6 +29,9 @@ use super::median;
 use cluster::Etcd;
 pub use load::Call;
 pub(super) use load::Target;
+use member::VALUE_BYTES;
+pub(super) use member::open;
+use puts::Written;
 
 /// How long a cluster may take until it accepts writes.
 const START_TIMEOUT: Duration = Duration::from_secs(30);
@@ -58,25 +62,49 @@ pub struct Options {
 struct Case {
     call: Call,
     clients: u16,
+    value_bytes: usize,
     at_least: f64,
+    /// Upper limit of Quorate's bytes written to disk per byte of value.
+    disk_at_most: Option<f64>,
 }
 
 const fn case(call: Call, clients: u16, at_least: f64) -> Case {
     Case {
         call,
         clients,
+        value_bytes: VALUE_BYTES,
         at_least,
+        disk_at_most: None,
     }
 }
 
-const CASES: [Case; 6] = [
+const fn large_put(value_bytes: usize, clients: u16, disk_at_most: Option<f64>) -> Case {
+    Case {
+        value_bytes,
+        disk_at_most,
+        ..case(Call::Put, clients, 1.5)
+    }
+}
+
+const CASES: [Case; 10] = [
     case(Call::Put, 1, 1.2),
     case(Call::Put, 64, 2.0),
     case(Call::Put, 256, 2.4),
+    case(Call::Put, 1000, 2.0),
     case(Call::Get, 64, 2.2),
     case(Call::Txn, 64, 2.0),
     case(Call::Watch, 1000, 1.5),
+    large_put(4 << 10, 64, None),
+    large_put(16 << 10, 64, Some(2.5)),
+    large_put(256 << 10, 16, None),
 ];
+
+/// One side's measurement in one round.
+struct Sample {
+    called: Called,
+    /// Only for puts.
+    written: Option<Written>,
+}
 
 /// Medians of one side.
 #[derive(Debug, Serialize)]
@@ -93,6 +121,8 @@ pub struct Side {
     pub client_us: f64,
     /// Calls that failed, of all rounds.
     pub errors: u64,
+    /// For puts: bytes that the member with the most writes wrote to disk per byte of value, over all rounds.
+    pub disk_per_value_byte: Option<f64>,
 }
 
 /// Both sides of one kind of measurement.
@@ -102,6 +132,8 @@ pub struct Compared {
     pub call: Call,
     /// How many there were; of `watch`, the watchers of one writer.
     pub clients: u16,
+    /// Size of each value.
+    pub value_bytes: usize,
     /// Our replicas.
     pub quorate: Side,
     /// Etcd's members.
@@ -112,6 +144,18 @@ pub struct Compared {
     pub ratio_range: [f64; 2],
     /// What the ratio must be.
     pub at_least: f64,
+    /// Upper limit of Quorate's `disk_per_value_byte`, if there is one.
+    pub disk_at_most: Option<f64>,
+}
+
+impl Compared {
+    fn holds(&self) -> bool {
+        let disk = self.quorate.disk_per_value_byte;
+        let within = |limit: f64| disk.is_some_and(|disk| disk <= limit);
+        self.ratio >= self.at_least
+            && self.disk_at_most.is_none_or(within)
+            && self.quorate.errors + self.etcd.errors == 0
+    }
 }
 
 /// The whole measurement.
@@ -130,11 +174,9 @@ pub struct Report {
 }
 
 impl Report {
-    /// Whether every ratio is reached, and no call failed.
+    /// Whether every goal is met, and no request failed.
     pub fn holds(&self) -> bool {
-        self.results.iter().all(|result| {
-            result.ratio >= result.at_least && result.quorate.errors + result.etcd.errors == 0
-        })
+        self.results.iter().all(Compared::holds)
     }
 }
 
@@ -193,12 +235,11 @@ async fn compare(targets: &[Target; 2], cases: &[Case], options: &Options) -> Re
     let asked = &options.clients;
     let wanted = |case: &&Case| asked.is_empty() || asked.contains(&case.clients);
     let cases: Vec<&Case> = cases.iter().filter(wanted).collect();
-    let mut rounds: Vec<Vec<[Called; 2]>> = cases.iter().map(|_| Vec::new()).collect();
+    let mut rounds: Vec<Vec<[Sample; 2]>> = cases.iter().map(|_| Vec::new()).collect();
     for round in 1..=options.rounds {
         quorate_runtime::stderr::tell!("round {round} of {} …", options.rounds);
         for (case, measured) in cases.iter().zip(&mut rounds) {
-            let measure =
-                |target: usize| targets[target].measure(case.call, usize::from(case.clients), time);
+            let measure = |target: usize| sample(&targets[target], case, time);
             // Who goes first changes from round to round.
             measured.push(if round % 2 == 0 {
                 [measure(0).await?, measure(1).await?]
@@ -218,24 +259,38 @@ async fn compare(targets: &[Target; 2], cases: &[Case], options: &Options) -> Re
             .map(|(case, rounds)| {
                 let ratios = rounds
                     .iter()
-                    .map(|[ours, etcd]| ours.calls_per_s / etcd.calls_per_s);
+                    .map(|[ours, etcd]| ours.called.calls_per_s / etcd.called.calls_per_s);
                 Compared {
                     call: case.call,
                     clients: case.clients,
+                    value_bytes: case.value_bytes,
                     quorate: side(rounds, 0),
                     etcd: side(rounds, 1),
                     ratio: median(ratios.clone()),
                     ratio_range: [f64::min, f64::max]
                         .map(|pick| ratios.clone().fold(f64::NAN, pick)),
                     at_least: case.at_least,
+                    disk_at_most: case.disk_at_most,
                 }
             })
             .collect(),
     })
 }
 
-fn side(rounds: &[[Called; 2]], side: usize) -> Side {
-    let all = || rounds.iter().map(|round| &round[side]);
+async fn sample(target: &Target, case: &Case, time: Duration) -> Result<Sample> {
+    let clients = usize::from(case.clients);
+    let (called, written) = if case.call == Call::Put {
+        let (called, written) = puts::measure(target, case.value_bytes, clients, time).await?;
+        (called, Some(written))
+    } else {
+        (target.measure(case.call, clients, time).await?, None)
+    };
+    Ok(Sample { called, written })
+}
+
+fn side(rounds: &[[Sample; 2]], side: usize) -> Side {
+    let all = || rounds.iter().map(|round| &round[side].called);
+    let written = rounds.iter().filter_map(|round| round[side].written);
     Side {
         calls_per_s: median(all().map(|one| one.calls_per_s)),
         p50_ms: median(all().map(|one| one.latencies.ms(0.50))),
@@ -243,5 +298,6 @@ fn side(rounds: &[[Called; 2]], side: usize) -> Side {
         server_us: median(all().map(|one| one.server_us)),
         client_us: median(all().map(|one| one.client_us)),
         errors: all().map(|one| one.errors).sum(),
+        disk_per_value_byte: puts::disk_per_value_byte(written),
     }
 }

@@ -6,6 +6,7 @@ mod capacity;
 mod compaction;
 mod cost;
 mod etcd;
+mod large;
 mod milvus;
 mod scale;
 mod sidecar;
@@ -32,6 +33,8 @@ pub(crate) enum Command {
     Milvus(milvus::Args),
     /// Replicated writes and linearizable reads, compared with etcd
     Etcd(etcd::Args),
+    /// Fill rate of a large etcd keyspace, and the effect of updates, listings and maintenance on other clients
+    Large(large::Args),
     /// Latency and memory of the sidecar, and its resets under load
     Sidecar(sidecar::Args),
     /// Append throughput of a replica's Raft log, compared with the sync rate of its disk
@@ -48,6 +51,7 @@ pub(crate) async fn run(command: Command) -> Result<CommandOutput, CliError> {
         Command::Scale(args) => scale::run(args).await,
         Command::Milvus(args) => milvus::run(&args).await,
         Command::Etcd(args) => etcd::run(args).await,
+        Command::Large(args) => large::run(args).await,
         Command::Sidecar(args) => sidecar::run(args).await,
         Command::Store(args) => store::run(args).await,
     }

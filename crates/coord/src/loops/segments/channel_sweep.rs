@@ -13,6 +13,8 @@ use crate::leader::Scope;
 
 /// Channels checked per second.
 const SLICE: usize = 500;
+/// Channels checked before marked ones are handled again.
+const STEP: usize = 50;
 
 /// Work that is due on a channel.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -41,8 +43,8 @@ impl Default for Unmarked {
 }
 
 impl Unmarked {
-    /// Checks the next channels, after the loop has handled all marks. Work that was not marked is done in the next
-    /// round. Returns whether the last channel was reached.
+    /// Checks the next channels, and marks those with work that the loop has missed. Returns whether the last channel
+    /// was reached.
     pub(super) async fn round(
         &mut self,
         coordinator: &Coordinator,
@@ -61,8 +63,11 @@ impl Unmarked {
         }
         let mut fresh = BTreeSet::new();
         let next = self.next(&coordinator.state());
-        for channel in next {
+        for (channel, number) in next.into_iter().zip(1_usize..) {
             fresh.extend(due_on(coordinator, scope, memory, channel).await);
+            if number.is_multiple_of(STEP) {
+                tokio::task::yield_now().await;
+            }
         }
         let found = self.suspects.found(&still, fresh);
         let channels = found.into_iter().map(|(channel, _)| channel);
@@ -90,7 +95,7 @@ async fn due_on(
     let grants = grants.lock().await;
     let state = coordinator.state();
     let noted = memory.noted.lock();
-    if noted.again.contains(&channel) {
+    if noted.again.contains(&channel) || noted.turns.contains(&channel) {
         return Vec::new();
     }
     let due = |segment: &Segment| match state.effective_state(segment) {

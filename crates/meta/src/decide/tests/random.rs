@@ -506,6 +506,7 @@ proptest! {
     fn entries_and_outcomes_round_trip(commands in prop::collection::vec(any_command(), 0..10), at: u64) {
         let stamped: Vec<_> = commands.into_iter().map(|c| fenced(at, Ts(at), c)).collect();
         prop_assert_eq!(&decode_entry(&encode_entry(stamped.clone())).unwrap().commands, &stamped);
+        prop_assert_eq!(&crate::command::decode_shared_entry(&encode_entry(stamped.clone())).unwrap().commands, &stamped);
         let mut store = Store::new();
         let outcomes: Vec<_> = stamped.iter().map(|s| store.apply(s)).collect();
         prop_assert_eq!(decode_outcomes(&encode_outcomes(&outcomes)).unwrap(), outcomes);
@@ -528,7 +529,9 @@ proptest! {
     #[test]
     fn any_bytes_are_an_entry_or_an_error(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
         let _ = decode_entry(&bytes);
-        let _ = decode_outcomes(&bytes);
+        let bytes = bytes::Bytes::from(bytes);
+prop_assert_eq!(crate::command::decode_shared_entry(&bytes).ok(), decode_entry(&bytes).ok());
+let _ = decode_outcomes(&bytes);
         let _ = State::new().load_row(&bytes, &bytes);
     }
 }

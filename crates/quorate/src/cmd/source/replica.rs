@@ -2,6 +2,7 @@
 
 use std::io::{self, Read};
 use std::path::Path;
+use std::sync::Arc;
 
 use async_trait::async_trait;
 use quorate_coord::ApiError;
@@ -12,7 +13,7 @@ use quorate_etcd_server::inspect::{Keyspace, StoredKeys};
 use quorate_raft_store::{
     DataDirError, Inspection, OpenError, SnapshotCutter, SnapshotData, SnapshotScan,
 };
-use quorate_replica::machine::EtcdRows;
+use quorate_replica::machine::{EtcdRows, MetaMachine};
 use quorate_runtime::stderr::tell;
 use tempfile::TempDir;
 
@@ -61,7 +62,8 @@ impl ReplicaState {
 
     /// Opens a data directory without changing it.
     pub(super) fn open(path: &Path) -> Result<Self, CliError> {
-        let opened = Inspection::open(path).map_err(|error| match error {
+        let opened = Inspection::open(path).and_then(|it| it.replay(Arc::new(MetaMachine::new())));
+        let opened = opened.map_err(|error| match error {
             OpenError::DataDir(DataDirError::InUse(_)) => {
                 CliError::failed(anyhow::anyhow!("a Quorate replica is running on it"))
                     .hint("pass its client address with --endpoints instead")

@@ -165,15 +165,16 @@ impl<T: Copy + Ord> WatchIndex<T> {
     }
 
     /// Calls `each` with the number of each group that watches a key.
-    pub fn find(&self, key: &Bytes, mut each: impl FnMut(usize)) {
+    pub fn find(&self, key: &[u8], mut each: impl FnMut(usize)) {
         if let Some(group) = self.keys.get(key) {
             each(*group);
         }
         if self.ranges.is_empty() {
             return;
         }
-        let next = Edge::Key([key, &[0][..]].concat().into());
-        overlapping(&self.ranges, Edge::Key(key.clone())..next).for_each(each);
+        let next = Bytes::from([key, &[0][..]].concat());
+        let only_key = Edge::Key(next.slice(..key.len()))..Edge::Key(next);
+        overlapping(&self.ranges, only_key).for_each(each);
     }
 
     /// Whether anybody watches a key.

@@ -15,7 +15,7 @@ use crate::etcd::kv::deletes_ranges;
 use crate::etcd::{EtcdServices, GrpcResult};
 
 /// Maximum size of a request on the fast path.
-const REQUEST_BYTES_MAX: usize = 16 << 10;
+const REQUEST_BYTES_MAX: usize = 128 << 10;
 /// Maximum expected size of the response to a write on the fast path.
 const RESPONSE_BYTES_MAX: usize = 16 << 10;
 /// The path prefix of the KV service's methods.

@@ -16,6 +16,7 @@ use tokio::time::Instant;
 
 use super::super::collection;
 use super::super::segments::{self, BenchChannel, share, timestamp};
+use super::apart::Apart;
 use super::fleet::Fleet;
 use super::stand_in::StandIn;
 
@@ -59,11 +60,12 @@ pub(super) async fn collections(
     Ok(made.collect())
 }
 
-/// Starts the data nodes and registers them; they go on to send heartbeats.
+/// Starts the data nodes, whose servers run on `ports`, and registers them; they go on to send heartbeats.
 pub(super) async fn data_nodes(
     cluster: &Cluster,
     fleet: &Arc<Fleet>,
     count: usize,
+    ports: &Apart,
     tasks: &mut JoinSet<()>,
 ) -> Result<Vec<Arc<StandIn>>> {
     let (files, needed) = (
@@ -83,9 +85,10 @@ pub(super) async fn data_nodes(
     for _ in 0..count {
         let client = Client::new(endpoints.clone(), ClientOptions::default())?;
         let node = Arc::new(StandIn::new(fleet.clone(), client));
-        let listener = TcpListener::bind((cluster.address(), 0)).await?;
+        let binding = TcpListener::bind((cluster.address().to_owned(), 0));
+        let listener = ports.handle().spawn(binding).await??;
         let address = listener.local_addr()?.to_string();
-        tasks.spawn(node.clone().serve(listener));
+        tasks.spawn_on(node.clone().serve(listener), ports.handle());
         listening.push((node, address));
     }
     let mut registering = stream::iter(listening.into_iter().enumerate())

@@ -3,26 +3,28 @@
 use std::time::Duration;
 
 use anyhow::Result;
+use prost::bytes::Bytes;
 use quorate_local_cluster::ToolFailure;
 use quorate_rpc::ChannelOptions;
 use quorate_rpc::channel::connect;
 use quorate_rpc::proto::etcd::compare::{CompareResult, CompareTarget, TargetUnion};
 use quorate_rpc::proto::etcd::kv_client::KvClient;
 use quorate_rpc::proto::etcd::{
-    Compare, PutRequest, RangeRequest, RequestOp, TxnRequest, request_op,
+    CompactionRequest, Compare, PutRequest, RangeRequest, RequestOp, TxnRequest, request_op,
 };
 use tonic::metadata::AsciiMetadataValue;
 use tonic::transport::Channel;
 use tonic::{Request, Status};
 
-/// Size of a value, bytes.
-const VALUE: &[u8] = &[b'v'; 300];
+/// Size of a small value.
+pub(super) const VALUE_BYTES: usize = 300;
+const VALUE: &[u8] = &[b'v'; VALUE_BYTES];
 
 /// Opens a connection with few pings: etcd closes connections that ping more often than every 5 s.
 ///
 /// # Errors
 /// Nobody answers there.
-pub(super) async fn open(endpoint: &str) -> Result<Channel> {
+pub(in crate::bench) async fn open(endpoint: &str) -> Result<Channel> {
     let options = ChannelOptions {
         keep_alive_interval: Duration::from_secs(30),
         ..ChannelOptions::default()
@@ -55,6 +57,27 @@ impl Member {
     /// Writes a key.
     pub(super) async fn put(&mut self, key: String) -> Result<(), Status> {
         self.kv.put(self.request(put(key))).await.map(drop)
+    }
+
+    /// Writes a key with the given value.
+    pub(super) async fn put_value(&mut self, key: String, value: Bytes) -> Result<(), Status> {
+        let request = PutRequest { value, ..put(key) };
+        self.kv.put(self.request(request)).await.map(drop)
+    }
+
+    /// Compacts the history up to the current revision, and waits until its space can be reused.
+    pub(super) async fn compact(&mut self) -> Result<(), Status> {
+        let any = RangeRequest {
+            key: Bytes::from_static(b"revision"),
+            ..RangeRequest::default()
+        };
+        let header = self.kv.range(self.request(any)).await?.into_inner().header;
+        let header = header.ok_or_else(|| Status::internal("a response has no header"))?;
+        let request = CompactionRequest {
+            revision: header.revision,
+            physical: true,
+        };
+        self.kv.compact(self.request(request)).await.map(drop)
     }
 
     /// Reads a key that is there, linearizably.

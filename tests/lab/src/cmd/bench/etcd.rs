@@ -26,7 +26,7 @@ pub(crate) struct Args {
     /// Duration of each measurement, in seconds
     #[arg(long, default_value_t = 2, value_parser = clap::value_parser!(u64).range(1..=600))]
     seconds: u64,
-    /// Run only the measurements with these numbers of clients: 1, 64, 256, or 1000 (watchers)
+    /// Run only the measurements with these numbers of clients: 1, 16, 64, 256, or 1000 (puts and watchers)
     #[arg(long, value_delimiter = ',', value_name = "N,…")]
     clients: Vec<u16>,
     /// Instead of etcd, compare with Quorate: the clients of one cluster log in as a user with a prefix role
@@ -191,6 +191,7 @@ fn text_of(report: &Report, [first, second]: [&str; 2]) -> String {
     let columns = [
         TableColumn::Text("request"),
         TableColumn::Number("clients"),
+        TableColumn::Number("value bytes"),
         TableColumn::Text("cluster"),
         TableColumn::Number("requests/s"),
         TableColumn::Number("ratio"),
@@ -199,12 +200,17 @@ fn text_of(report: &Report, [first, second]: [&str; 2]) -> String {
         TableColumn::Number("P99 ms"),
         TableColumn::Number("server CPU µs/req"),
         TableColumn::Number("client CPU µs/req"),
+        TableColumn::Number("disk bytes/value byte"),
+        TableColumn::Number("goal"),
         TableColumn::Number("errors"),
     ];
-    let row = |[call, clients, name]: [&str; 3], [ratio, at_least]: [String; 2], side: &Side| {
+    let row = |labels: [&str; 4], [ratio, at_least, disk_at_most]: [String; 3], side: &Side| {
+        let [call, clients, value_bytes, name] = labels;
+        let disk = side.disk_per_value_byte.map(|disk| format!("{disk:.2}"));
         vec![
             call.to_owned(),
             clients.to_owned(),
+            value_bytes.to_owned(),
             name.to_owned(),
             format!("{:.0}", side.calls_per_s),
             ratio,
@@ -213,6 +219,8 @@ fn text_of(report: &Report, [first, second]: [&str; 2]) -> String {
             format!("{:.2}", side.p99_ms),
             format!("{:.0}", side.server_us),
             format!("{:.0}", side.client_us),
+            disk.unwrap_or_default(),
+            disk_at_most,
             side.errors.to_string(),
         ]
     };
@@ -224,19 +232,23 @@ fn text_of(report: &Report, [first, second]: [&str; 2]) -> String {
             Call::Watch => "watch",
         };
         let clients = result.clients.to_string();
+        let bytes = result.value_bytes.to_string();
+        let disk_at_most = result.disk_at_most.map(|limit| format!("{limit:.1}"));
         let [lowest, highest] = result.ratio_range;
         let ratios = [
             format!("{:.2} ({lowest:.2} to {highest:.2})", result.ratio),
             format!("{:.1}", result.at_least),
+            disk_at_most.unwrap_or_default(),
         ];
         [
-            row([call, &clients, first], ratios, &result.quorate),
-            row(["", "", second], Default::default(), &result.etcd),
+            row([call, &clients, &bytes, first], ratios, &result.quorate),
+            row(["", "", "", second], Default::default(), &result.etcd),
         ]
     });
     let [before, after] = &report.load_average;
     format!(
         "three members per cluster and the clients share {} CPUs; medians of {} alternating rounds of {} s\n\
+         disk bytes: those of the member that wrote most, over all rounds; values above 300 bytes are incompressible\n\
          load average: {before} before, {after} after\n\n\
          {}",
         report.cpus,

@@ -1,8 +1,8 @@
 //! Batches commands into log entries: all waiting commands share one entry.
 //!
 //! One task takes commands from the queue, up to an entry's limits. While an entry is in flight, the next is proposed
-//! only if it is full or large, because replicating an entry costs nearly the same however many small commands it has.
-//! So entries grow when disks are slow or CPUs are busy, like TCP segments under Nagle's algorithm (RFC 896).
+//! only if it is full, because replicating an entry costs nearly the same however many commands it has. So entries grow
+//! when disks are slow or CPUs are busy, like TCP segments under Nagle's algorithm (RFC 896).
 //!
 //! If the quorum is far away, that would make a command wait for up to two round trips. Entries are then pipelined, at
 //! most one per millisecond.
@@ -33,8 +33,6 @@ use crate::error::{ApiError, Result};
 use crate::metrics;
 
 const IN_FLIGHT_MAX: usize = 2;
-/// An entry of this size costs far more than the overhead of an entry, so it does not wait for more commands.
-const LARGE_BYTES: usize = 128 << 10;
 /// The minimum interval between pipelined entries on a slow network.
 const PACE: Duration = Duration::from_millis(1);
 const PIPELINE_BYTES_MAX: usize = 16 << 20;
@@ -334,8 +332,7 @@ impl Batch {
 
     /// Whether the batch may be proposed while `in_flight` entries are in flight.
     fn may_propose(&self, in_flight: usize) -> bool {
-        let is_worth_it = self.is_full() || self.bytes >= LARGE_BYTES;
-        let in_flight_max = if is_worth_it { IN_FLIGHT_MAX } else { 1 };
+        let in_flight_max = if self.is_full() { IN_FLIGHT_MAX } else { 1 };
         !self.commands.is_empty() && in_flight < in_flight_max
     }
 
@@ -453,8 +450,7 @@ mod tests {
         let few = [100; 2];
         let many = [100; ENTRY_COMMANDS_MAX];
         let large = [ENTRY_BYTES_TARGET, 1];
-        let cases: [(&[usize], usize); 5] = [
-            (&[LARGE_BYTES], IN_FLIGHT_MAX),
+        let cases: [(&[usize], usize); 4] = [
             (&[], 0),
             (&few, 1),
             (&many, IN_FLIGHT_MAX),

@@ -9,8 +9,8 @@ use crate::id::SegmentId;
 use crate::model::compaction::MILVUS_IDS;
 use crate::model::{EventKind, Level, SegmentState};
 use crate::pb::{AccessRole, Remains};
-use crate::state::State;
 use crate::state::totals::SegmentSums;
+use crate::state::{IdSet, State};
 
 /// Every broken invariant of a state, one line each; empty = all hold.
 pub fn violations(state: &State) -> Vec<String> {
@@ -65,8 +65,7 @@ fn segments_are_sound(state: &State, found: &mut Vec<String>) {
 
 /// The secondary indexes agree with the rows.
 fn indexes_agree(state: &State, found: &mut Vec<String>) {
-    let in_sets =
-        |sets: &BTreeMap<_, BTreeSet<SegmentId>>| sets.values().map(|set| set.len()).sum::<usize>();
+    let in_sets = |sets: &BTreeMap<_, IdSet>| sets.values().map(IdSet::len).sum::<usize>();
     let stored = state
         .segments
         .values()
@@ -102,14 +101,14 @@ fn indexes_agree(state: &State, found: &mut Vec<String>) {
         .values()
         .filter(|segment| segment.state == SegmentState::Flushed && segment.level != Level::L0)
         .count();
-    let in_groups: usize = state.flushed.values().map(|set| set.len()).sum();
+    let in_groups: usize = state.flushed.values().map(IdSet::len).sum();
     if in_groups != flushed {
         found.push("the index of flushed segments disagrees with the segments".into());
     }
     if in_sets(&state.unflushed) != unflushed {
         found.push("the index of unflushed segments disagrees with the segments".into());
     }
-    let by_collection: usize = state.by_collection.values().map(|set| set.len()).sum();
+    let by_collection: usize = state.by_collection.values().map(IdSet::len).sum();
     if by_collection != state.segments.len() {
         found.push("the index of segments by collection disagrees with the segments".into());
     }

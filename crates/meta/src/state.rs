@@ -6,6 +6,7 @@
 pub mod change;
 mod channels;
 pub mod files;
+mod id_set;
 pub mod key;
 mod lifecycle;
 mod load;
@@ -23,6 +24,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 pub use change::{Delta, RowWrite, StateChange, StateEvent};
+pub(crate) use id_set::IdSet;
 pub(crate) use lifecycle::{CompactionTable, Indexes, Lineage};
 use load::Interner;
 pub use load::{LoadError, Loader, RowReader};
@@ -50,19 +52,19 @@ pub struct State {
     /// Boxed, because the map's nodes are only half full when ids are inserted in order.
     pub(crate) segments: BTreeMap<SegmentId, Box<Segment>>,
     /// Segments of each collection, dropped ones included.
-    pub(crate) by_collection: BTreeMap<CollectionId, BTreeSet<SegmentId>>,
+    pub(crate) by_collection: BTreeMap<CollectionId, IdSet>,
     /// How many segments each collection has in each stored state, and how large they are.
     pub(crate) segment_sums: SegmentSums,
     /// Segments of each channel that are not stored as dropped.
-    pub(crate) by_channel: BTreeMap<Arc<str>, BTreeSet<SegmentId>>,
+    pub(crate) by_channel: BTreeMap<Arc<str>, IdSet>,
     /// Growing, Sealed and Flushing segments of each channel: what the loops work on.
-    pub(crate) unflushed: BTreeMap<Arc<str>, BTreeSet<SegmentId>>,
+    pub(crate) unflushed: BTreeMap<Arc<str>, IdSet>,
     /// Segments stored as Importing.
     pub(crate) importing: BTreeSet<SegmentId>,
     /// Segments stored as Flushed: what is compacted together. Not those of level zero.
-    pub(crate) flushed: BTreeMap<(CollectionId, PartitionId, Arc<str>), BTreeSet<SegmentId>>,
+    pub(crate) flushed: BTreeMap<(CollectionId, PartitionId, Arc<str>), IdSet>,
     /// Level-zero segments of each channel that are not stored as dropped.
-    pub(crate) level0: BTreeMap<Arc<str>, BTreeSet<SegmentId>>,
+    pub(crate) level0: BTreeMap<Arc<str>, IdSet>,
     /// Segments stored as Dropped that are not condemned.
     pub(crate) dropped: BTreeSet<SegmentId>,
     pub(crate) condemned: BTreeSet<SegmentId>,

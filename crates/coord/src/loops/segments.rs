@@ -41,7 +41,7 @@ const DISPATCH_TIMEOUT: Duration = Duration::from_secs(2);
 const PARALLEL: usize = 256;
 /// Most flush calls in flight. A data node that does not answer holds up no calls to others.
 const CALLS: usize = 256;
-/// Most flush calls in flight or waiting. Beyond that, a later round makes them.
+/// Most flush calls in flight or waiting. Beyond that, a later sweep makes them.
 const CALLS_MAX: usize = 16_384;
 
 /// What the loop remembers. It is volatile: a new leader handles all channels and dispatches again, which is harmless.

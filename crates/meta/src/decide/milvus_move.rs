@@ -16,7 +16,7 @@ use crate::model::compaction::MILVUS_IDS;
 use crate::model::{IndexBuild, Segment, SegmentState, index};
 use crate::pb::{self, LogKind, MilvusMove};
 use crate::plan::recovery::descendants;
-use crate::state::{Delta, State, StateChange, StateEvent};
+use crate::state::{Delta, IdSet, State, StateChange, StateEvent};
 use crate::validation::path;
 
 type Checked<T> = Result<T, CommandOutcome>;
@@ -422,7 +422,7 @@ pub(super) fn forget(state: &State, cmd: &pb::ForgetMilvus, out: &mut Delta) -> 
         let id = CollectionId(row.id);
         let ids = state.segment_ids_of(id, SegmentId(i64::MIN));
         let segments: BTreeSet<SegmentId> = ids.take(room).collect();
-        let count = state.by_collection.get(&id).map_or(0, BTreeSet::len);
+        let count = state.by_collection.get(&id).map_or(0, IdSet::len);
         room -= segments.len();
         gc::forget(state, &segments, out);
         if segments.len() < count || room == 0 {

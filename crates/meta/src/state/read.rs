@@ -162,9 +162,8 @@ impl State {
         collection: CollectionId,
         after: SegmentId,
     ) -> impl Iterator<Item = SegmentId> {
-        let behind = (Bound::Excluded(after), Bound::Unbounded);
         let ids = self.by_collection.get(&collection).into_iter();
-        ids.flat_map(move |ids| ids.range(behind)).copied()
+        ids.flat_map(move |ids| ids.after(after))
     }
 
     /// Segments of a partition that are stored as Flushed, by channel. Those of level zero are not among them.

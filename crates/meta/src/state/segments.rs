@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::State;
+use super::{IdSet, State};
 use crate::id::{CollectionId, PartitionId, SegmentId};
 use crate::model::{IndexBuild, Level, Segment, SegmentState};
 use crate::pb;
@@ -89,8 +89,8 @@ impl State {
         let collection = row.index.as_ref().map(|index| index.collection_id);
         self.indexes.put(row);
         let ids = collection.and_then(|id| self.by_collection.get(&CollectionId(id)));
-        for id in ids.cloned().into_iter().flatten() {
-            self.list_unindexed(id);
+        for id in &ids.cloned().unwrap_or_default() {
+            self.list_unindexed(*id);
         }
     }
 
@@ -164,16 +164,12 @@ impl State {
 }
 
 /// Adds `ids` to the set of `key`, or removes them. Empty sets are removed.
-fn set_members<K: Ord>(
-    sets: &mut BTreeMap<K, BTreeSet<SegmentId>>,
-    key: K,
-    ids: &[SegmentId],
-    member: bool,
-) {
+fn set_members<K: Ord>(sets: &mut BTreeMap<K, IdSet>, key: K, ids: &[SegmentId], member: bool) {
     if member {
-        insert(sets.entry(key).or_default(), ids);
+        let set = sets.entry(key).or_default();
+        ids.iter().for_each(|id| set.insert(*id));
     } else if let Some(set) = sets.get_mut(&key) {
-        remove(set, ids);
+        ids.iter().for_each(|id| set.remove(*id));
         if set.is_empty() {
             sets.remove(&key);
         }

@@ -37,7 +37,7 @@ fn history(count: u64) -> Vec<Vec<u8>> {
         .map(|number| {
             witness.record(testimony(number), None).unwrap();
             witness.log_is_synced();
-            block.read(FILE_BYTES).unwrap()
+            block.read(0, FILE_BYTES).unwrap()
         })
         .collect()
 }
@@ -146,7 +146,7 @@ fn a_renewed_witness_has_no_damaged_copy() {
     block
         .write(offsets(FIRST + 2)[0] as u64, &[0xff; 20])
         .unwrap();
-    let file = || block.read(FILE_BYTES).unwrap();
+    let file = || block.read(0, FILE_BYTES).unwrap();
     assert!(!read(&file()).unwrap().1);
     let mut witness = Witness::open(block.clone()).unwrap();
     witness.renew(testimony(1)).unwrap();

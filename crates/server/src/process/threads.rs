@@ -3,7 +3,8 @@
 //! The runtime in which [`run`](crate::run) is called serves Raft: openraft, the peer connections, the peer port and
 //! the health port. Client requests run in a second runtime, so a CPU-heavy request cannot delay Raft's heartbeats. The
 //! DataCoord's loops and the connections of data nodes run in a third, so writers do not queue behind them. A fourth
-//! seals and flushes segments and sends the requests to data nodes, and a fifth responds to the health checks of sidecars.
+//! seals and flushes segments and sends the requests to data nodes, and a fifth responds to the health checks of
+//! sidecars.
 
 use std::convert::Infallible;
 use std::io;

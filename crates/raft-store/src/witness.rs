@@ -14,8 +14,8 @@
 //!
 //! 1. Write the group's last entry, vote, number and whole batch to the marker, and sync it.
 //! 2. Notify the group's waiters.
-//! 3. Write the batch to the log atomically. The log is synced only when the marker would otherwise overwrite the only
-//!    durable copy of a batch ([`Witness::is_full`]).
+//! 3. Write the batch's large entries to an entry file, and the batch to the log, atomically. Both are synced only when
+//!    the marker would otherwise overwrite the only durable copy of a batch ([`Witness::is_full`]).
 //!
 //! A group therefore costs one sync of a fixed-size file, and occasionally one of the log. If a batch is too large, its
 //! entries are first synced to an entry file, and the batch has only their places. A batch that is still too large, or
@@ -34,7 +34,8 @@
 //! A power failure can only lose groups written since the log's last sync, and the marker holds all of them. They need
 //! not be the last groups: RocksDB may lose the end of one WAL and keep the start of the next. So the marker's whole
 //! contiguous run of groups is first replayed into the log ([`Witness::missing_batches`]); replaying them in order is
-//! idempotent. Then, with `w` the newest record in the marker and `l` the state of the log:
+//! idempotent, and replaces the rows that refer to unsynced parts of entry files. Then, with `w` the newest record in
+//! the marker and `l` the state of the log:
 //!
 //! * *The group* of `l` is that of `w` or, after a large batch, the next one. Any earlier missing group was in a synced
 //!   log, so it is a loss. This also catches a lost group that only purged, and a stale copy of the log or the marker.

@@ -22,6 +22,11 @@ impl IdSet {
         self.0.iter().map(Vec::len).sum()
     }
 
+    pub(crate) fn contains(&self, id: SegmentId) -> bool {
+        let chunk = self.0.get(self.chunk_of(id));
+        chunk.is_some_and(|chunk| chunk.binary_search(&id).is_ok())
+    }
+
     /// The IDs that are greater than `after`.
     pub(crate) fn after(&self, after: SegmentId) -> impl Iterator<Item = SegmentId> {
         let ids = self.0.iter().skip(self.chunk_of(after)).flatten();
@@ -121,6 +126,7 @@ mod tests {
                 prop_assert!(set.into_iter().eq(&model));
                 prop_assert_eq!((set.len(), set.is_empty()), (model.len(), model.is_empty()));
             }
+            prop_assert_eq!(set.contains(SegmentId(after)), model.contains(&SegmentId(after)));
             let later = model.range(SegmentId(after + 1)..).copied();
             prop_assert!(set.after(SegmentId(after)).eq(later));
             let mut reversed = IdSet::default();

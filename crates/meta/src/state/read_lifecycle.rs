@@ -209,10 +209,10 @@ impl State {
         };
         // Walk the shorter list: a collection may be small among many, or have few compacted segments.
         if own.len() < parents.len() {
-            let compacted = own.iter().filter(|id| parents.contains_key(*id));
+            let compacted = own.into_iter().filter(|id| parents.contains_key(*id));
             return compacted.copied().collect();
         }
-        let compacted = parents.keys().filter(|id| own.contains(*id));
+        let compacted = parents.keys().filter(|id| own.contains(**id));
         compacted.copied().collect()
     }
 

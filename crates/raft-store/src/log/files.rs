@@ -1,11 +1,12 @@
-//! Entry files: the entries of groups that are too large for the durability marker. The log's database would write
-//! each of them two or three times, so it gets only their places (`docs/adr/0030-a-value-is-written-twice.md`).
+//! Entry files hold large entries. The log's database would write each of them several times, so it gets only their
+//! places (`docs/adr/0030-a-value-is-written-twice.md`).
 //!
 //! Files whose entries were all purged are overwritten instead of deleted. Such a write changes no metadata and
 //! allocates no pages, which makes it and its fsync several times cheaper.
 //!
-//! Invariants: an entry is durable in its file before any row refers to it; a file is reused or deleted only after the
-//! removal of its last entry is durable.
+//! Invariants: an entry is durable in its file, or in the durability marker, before any row refers to it; the files
+//! are synced before the log is, after which the marker may overwrite its copy; a file is reused or deleted only after
+//! the removal of its last entry is durable.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -60,6 +61,7 @@ struct Current {
     number: u64,
     block: Arc<dyn Block>,
     offset: u64,
+    is_synced: bool,
 }
 
 /// The writer's side of the entry files.
@@ -99,30 +101,49 @@ impl EntryFiles {
         self.volume.is_upgraded()
     }
 
-    /// Writes the entries of a batch to a file, syncs it, and replaces them in the batch by their places.
-    pub(super) fn write(&mut self, batch: &mut [BatchOp]) -> io::Result<()> {
-        let mut current = match self.current.take() {
-            Some(current) if current.offset < FILE_BYTES => current,
-            _ => self.next_file()?,
-        };
-        for write in batch {
-            if let BatchOp::Put { key, value } = write
-                && index_of(key).is_ok()
-            {
-                let place = FilePlace {
-                    file: current.number,
-                    offset: current.offset,
-                    length: u32::try_from(value.len()).map_err(io::Error::other)?,
-                };
-                current.block.write(place.offset, value)?;
-                current.offset += u64::from(place.length);
-                *value = place.encode();
+    /// Writes the entries of a batch that have at least `bytes_min` to a file, and replaces them in the batch by their
+    /// places.
+    pub(super) fn write(&mut self, batch: &mut [BatchOp], bytes_min: usize) -> io::Result<()> {
+        let entries = batch.iter_mut().filter_map(|write| match write {
+            BatchOp::Put { key, value } if value.len() >= bytes_min && index_of(key).is_ok() => {
+                Some(value)
             }
+            _ => None,
+        });
+        let mut entries = entries.peekable();
+        if entries.peek().is_none() || !self.are_allowed() {
+            return Ok(());
         }
-        if !planted("unsynced-log") {
-            current.block.sync()?;
+        let mut current = match self.current.take_if(|current| current.offset < FILE_BYTES) {
+            Some(current) => current,
+            None => {
+                self.sync()?;
+                self.next_file()?
+            }
+        };
+        for value in entries {
+            let place = FilePlace {
+                file: current.number,
+                offset: current.offset,
+                length: u32::try_from(value.len()).map_err(io::Error::other)?,
+            };
+            current.block.write(place.offset, value)?;
+            current.offset += u64::from(place.length);
+            *value = place.encode();
         }
+        current.is_synced = false;
         (self.current, self.last_write) = (Some(current), Instant::now());
+        Ok(())
+    }
+
+    /// Makes all written entries durable.
+    pub(super) fn sync(&mut self) -> io::Result<()> {
+        if let Some(current) = self.current.as_mut().filter(|current| !current.is_synced) {
+            if !planted("unsynced-log") {
+                current.block.sync()?;
+            }
+            current.is_synced = true;
+        }
         Ok(())
     }
 
@@ -140,6 +161,7 @@ impl EntryFiles {
             number,
             block: self.volume.open_block(&name_of(number))?,
             offset: 0,
+            is_synced: true,
         })
     }
 

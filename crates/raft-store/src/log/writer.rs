@@ -1,6 +1,6 @@
 //! The log's single writer. It collects all pending jobs into one batch, persists the batch with one fsync of the
 //! durability marker, notifies the waiters, and then writes it to the log, which is synced only occasionally. The
-//! entries of a batch that is too large for the marker are first synced to an entry file.
+//! log keeps large entries in files. If a batch is too large for the marker, its entries are first synced there.
 //!
 //! Invariants: jobs are written in queue order; no waiter is notified before the whole group is durable; the log and
 //! the marker are written in the order that the `witness` module explains; after a failed write or fsync, nothing more
@@ -30,6 +30,8 @@ use crate::witness::{BATCH_BYTES_MAX, ChainPosition, Testimony, Witness};
 const GROUP_BYTES: usize = 8 << 20;
 /// Most jobs in a group.
 const GROUP_JOBS: usize = 1024;
+/// Entries of this size go to a file even if their group fits in the marker.
+const FILE_ENTRY_BYTES_MIN: usize = 4 << 10;
 /// A writer that is idle for this long stores the commit index, up to which the log is replayed after a crash.
 const IDLE: Duration = Duration::from_millis(100);
 
@@ -232,7 +234,6 @@ impl LogWriter {
             self.write(Part::File, group, latency).await?;
             group.encoded = batch::encode(&group.batch, BATCH_BYTES_MAX);
         }
-        self.files.follow(&group.batch);
         if group.encoded.is_some() {
             self.write(Part::Witness, group, latency).await?;
             group.tell(&Ok(()));
@@ -315,13 +316,21 @@ impl LogWriter {
         let syncs = self.syncs.clone();
         let started = Instant::now();
         let mut write = || match part {
-            Part::File => self.files.write(&mut group.batch),
+            Part::File => {
+                self.files.write(&mut group.batch, 0)?;
+                self.files.sync()
+            }
             Part::Witness => self.witness.record(group.after, group.encoded.as_deref()),
             Part::Log => {
                 if let Some(before) = group.before.filter(|_| group.encoded.is_none()) {
                     self.witness.record(before, None)?;
                 }
-                let batch = std::mem::take(&mut group.batch);
+                let mut batch = std::mem::take(&mut group.batch);
+                self.files.write(&mut batch, FILE_ENTRY_BYTES_MIN)?;
+                self.files.follow(&batch);
+                if is_synced {
+                    self.files.sync()?;
+                }
                 let mut syncs_log = is_synced;
                 if planted("unsynced-log") {
                     syncs_log = false;

@@ -39,8 +39,12 @@ enum Task {
 }
 
 fn entries(term: u64, indexes: std::ops::Range<u64>) -> Vec<Entry> {
-    // The groups of these terms go to entry files.
-    let padding = ".".repeat(if matches!(term, 2 | 9) { 20_000 } else { 0 });
+    // These entries go to files. The groups of terms 2 and 9 are also too large for the durability marker.
+    let padding = ".".repeat(match term {
+        2 | 9 => 20_000,
+        3 => 5000,
+        _ => 0,
+    });
     let text = |index| format!("key-{:02}=value {term}.{index}{padding}", index % 7);
     let entry = |index| normal(term, index, &text(index));
     indexes.map(entry).collect()

@@ -9,13 +9,15 @@ use std::time::{Duration, Instant};
 use futures::StreamExt;
 use openraft::storage::{RaftLogReader, RaftLogStorage};
 use quorate_raft_store::{
-    DataDir, Entry, FORMAT_VERSION, Inspection, OLDEST_FORMAT, OpenError, Payload, Restore,
-    SNAPSHOT_FORMAT, ScrubError, SnapshotOrigin, SnapshotVerifier, StateStore, log_id, open,
+    DataDir, Entry, FORMAT_VERSION, Inspection, MemDisk, OLDEST_FORMAT, OpenError, Payload,
+    Restore, SNAPSHOT_FORMAT, ScrubError, SnapshotOrigin, SnapshotVerifier, StateStore, log_id,
+    open,
 };
 use tempfile::TempDir;
 
 use crate::fixture::{
-    Folder, Kv, Stores, append, apply, built, bulky, copy, members, normal, rows, scan, small,
+    Folder, Kv, Stores, append, apply, built, bulky, copy, members, normal, open_disk, rows, scan,
+    small,
 };
 
 /// Entries of 4 kB that do not compress, each with the key that `key` gives for its index.
@@ -161,6 +163,26 @@ async fn after_a_crash_the_committed_entries_are_replayed_also_for_an_inspection
     let (_log, state) = left.open();
     assert_eq!(state.applied(), stores.1.applied());
     assert_eq!(rows(&state), rows(&stores.1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn entries_that_are_acknowledged_from_the_marker_survive_a_power_loss() {
+    let entry = |index| normal(1, index, &format!("{index}={}", ".".repeat(60_000)));
+    // The marker overwrites a group after 16 others, and the first file is full after 140.
+    for count in (1..40).chain(138..160) {
+        let entries: Vec<Entry> = (0..count).map(entry).collect();
+        let disk = MemDisk::new();
+        let (mut log, _state) = open_disk(&disk);
+        for entry in &entries {
+            append(&mut log, vec![entry.clone()]).await.unwrap();
+        }
+        disk.crash();
+        let (mut log, _state) = open_disk(&disk);
+        assert!(
+            log.try_get_log_entries(..).await.unwrap() == entries,
+            "{count}"
+        );
+    }
 }
 
 #[tokio::test]

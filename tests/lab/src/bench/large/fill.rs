@@ -1,5 +1,6 @@
 //! Writes every key of the large store once.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
@@ -62,7 +63,10 @@ pub(super) async fn run(cluster: &Cluster, values: &Values, bytes: u64) -> Resul
         mb_per_s: mb(total) / seconds,
         first_tenth_mb_per_s: tenths.first().copied().unwrap_or(f64::NAN),
         last_tenth_mb_per_s: tenths.last().copied().unwrap_or(f64::NAN),
-        disk_mb: mb(disk_bytes(&cluster.replica_folder(0))?),
+        disk_mb: mb(disk_bytes(
+            &cluster.replica_folder(0),
+            &mut BTreeSet::new(),
+        )?),
         memory_mb,
         peak_memory_mb: mb(usage::peak_memory(&pids)?),
         election: term(cluster, &replicas).await? != first_term,
@@ -89,13 +93,15 @@ async fn put(mut kv: Kv, values: &Values, number: u64) -> Result<(u64, u64)> {
 }
 
 /// The space allocated to the files in a directory, without those that are deleted meanwhile.
-fn disk_bytes(directory: &Path) -> io::Result<u64> {
+fn disk_bytes(directory: &Path, inodes: &mut BTreeSet<u64>) -> io::Result<u64> {
     let mut total = 0;
     for entry in std::fs::read_dir(directory)? {
         let entry = entry?;
         let bytes = entry.metadata().and_then(|file| match file.is_dir() {
-            true => disk_bytes(&entry.path()),
-            false => Ok(file.blocks() * 512),
+            true => disk_bytes(&entry.path(), inodes),
+            false if inodes.insert(file.ino()) => Ok(file.blocks() * 512),
+            // A snapshot has hard links to the files of the state.
+            false => Ok(0),
         });
         match bytes {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}

@@ -66,9 +66,10 @@ async fn a_replica_whose_state_differs_from_the_others_goes_out_of_service() {
     let mut cluster = Cluster::start(Options::new(3, 0)).await;
     let follower = cluster.follower().await;
     // The leader may append an entry at any time, and a follower applies it a moment after it gets it.
-    until("the follower is killed with its log applied", async || {
+    until("the follower is stopped with its log applied", async || {
         cluster.is_equal_everywhere().await;
-        cluster.kill_replica(follower).await;
+        cluster.replica(follower).signal(Signal::SIGTERM).unwrap();
+        cluster.replica(follower).end().await.unwrap();
         let is_tampered = tamper(&cluster.replica_folder(follower));
         cluster.start_replica(follower);
         is_tampered.then_some(())
@@ -141,13 +142,24 @@ async fn a_replica_that_was_set_back_to_an_earlier_state_goes_out_of_service() {
     cluster.is_equal_everywhere().await;
 }
 
+/// Kills a replica, and writes all earlier changes to the tables of its state, which has no write-ahead log.
+async fn kill_and_flush(cluster: &mut Cluster, replica: usize) {
+    cluster.is_equal_everywhere().await;
+    // The commit index is stored with the next entry.
+    cluster.put("next", "1").await;
+    cluster.is_equal_everywhere().await;
+    cluster.kill_replica(replica).await;
+    let dir = DataDir::open(cluster.replica_folder(replica)).unwrap();
+    let machine = Arc::new(MetaMachine::new());
+    drop(quorate_raft_store::open(&dir, machine, &Default::default()).unwrap());
+}
+
 /// A cluster with a follower that has lost a row. Only a look for the row itself shows this.
 async fn with_a_lost_row(options: Options) -> (Cluster, usize) {
     let mut cluster = Cluster::start(options).await;
     cluster.put("lost", "1").await;
-    cluster.is_equal_everywhere().await;
     let follower = cluster.follower().await;
-    cluster.kill_replica(follower).await;
+    kill_and_flush(&mut cluster, follower).await;
     let dir = DataDir::open(cluster.replica_folder(follower)).unwrap();
     lose_row(&dir, &key::annotation("lost")).unwrap();
     drop(dir);
@@ -191,10 +203,10 @@ fn flip_a_bit(path: &Path) {
 
 /// Damages the largest table in a database of a running follower. Returns the follower and the file.
 async fn damage_a_follower(cluster: &mut Cluster, database: &str) -> (usize, String) {
-    write(cluster, 100, &[7; 5000]).await;
+    // Larger values would be in entry files and blob files.
+    write(cluster, 100, &[7; 1500]).await;
     let follower = cluster.follower().await;
-    // At a start, the databases write their contents in memory to tables.
-    cluster.kill_replica(follower).await;
+    kill_and_flush(cluster, follower).await;
     cluster.start_replica(follower);
     until("the replica is back", async || {
         cluster.status(follower).await

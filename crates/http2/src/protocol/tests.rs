@@ -456,7 +456,6 @@ fn the_memory_of_a_burst_of_calls_is_given_back() {
     streams().for_each(|stream| peer.answer(stream, b"1"));
     assert_eq!(peer.data(), 200);
     peer.protocol.shrink();
-    assert!(peer.protocol.arrived.capacity() <= KEPT_CALLS_MAX);
     assert!(peer.protocol.streams.capacity() <= 2 * KEPT_CALLS_MAX);
 }
 

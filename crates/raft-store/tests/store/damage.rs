@@ -203,8 +203,10 @@ async fn a_power_loss_between_two_write_ahead_logs_loses_nothing() {
         ..small()
     };
     let (mut log, _state) = open(&live.dir(), Arc::<Kv>::default(), &options).unwrap();
-    let entry = |index| normal(1, index, &format!("key-{index}={}", "v".repeat(30_000)));
-    append(&mut log, vec![entry(0)]).await.unwrap();
+    let entry = |index| normal(1, index, &format!("key-{index}={}", "v".repeat(3000)));
+    // Ten entries, each too small for an entry file.
+    let group = |number: u64| Vec::from_iter((number * 10..number * 10 + 10).map(entry));
+    append(&mut log, group(0)).await.unwrap();
     copy(live.0.path(), left.path());
     let first = log_file(live.0.path(), ".log");
     let newest = || {
@@ -215,12 +217,12 @@ async fn a_power_loss_between_two_write_ahead_logs_loses_nothing() {
     };
     let mut end = 1;
     while newest() == first {
-        append(&mut log, vec![entry(end)]).await.unwrap();
+        append(&mut log, group(end)).await.unwrap();
         end += 1;
     }
-    append(&mut log, vec![entry(end)]).await.unwrap();
+    append(&mut log, group(end)).await.unwrap();
     // Once this one is acknowledged the one before it is in the log.
-    append(&mut log, vec![entry(end + 1)]).await.unwrap();
+    append(&mut log, group(end + 1)).await.unwrap();
     let second = newest();
     fs::copy(
         &second,
@@ -232,7 +234,7 @@ async fn a_power_loss_between_two_write_ahead_logs_loses_nothing() {
     let dir = DataDir::open(left.path()).unwrap();
     let (mut log, _state) = open(&dir, Arc::<Kv>::default(), &options).unwrap();
     let held = log.try_get_log_entries(..).await.unwrap();
-    assert_eq!(held, (0..end + 2).map(entry).collect::<Vec<_>>());
+    assert_eq!(held, (0..end + 2).flat_map(group).collect::<Vec<_>>());
 }
 
 #[tokio::test]

@@ -247,6 +247,7 @@ async fn a_corrupt_blob_is_an_error_and_not_a_value() {
     let scrubbed = stores.1.scrub(&mut |_| ControlFlow::Continue(()));
     assert!(matches!(scrubbed, Err(ScrubError::Unsound(_))));
     assert!(stores.1.with_view(scan).unwrap().is_err());
+    assert!(stores.1.read_failure().is_some());
 }
 
 /// A state with so many values, of which every fourth is left. So every blob file has some.

@@ -6,7 +6,9 @@ use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 
 use openraft::storage::RaftLogStorage;
-use quorate_raft_store::{Entry, MemDisk, ScrubError, StateMark, StateStore, log_id};
+use quorate_raft_store::{
+    Entry, MemDisk, OLDEST_FORMAT, ScrubError, StateMark, StateStore, log_id,
+};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
@@ -126,7 +128,8 @@ async fn damage_to_purged_entries_is_found_while_the_file_holds_them() {
 
 #[tokio::test]
 async fn a_read_that_fails_is_not_forgotten() {
-    let folder = Folder::new();
+    // In this format, large values are in tables.
+    let folder = Folder::of_format(OLDEST_FORMAT);
     let (log, mut state) = folder.open();
     // More than the cache holds.
     apply(&mut state, noise(20_000)).await;

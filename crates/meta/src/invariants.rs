@@ -30,8 +30,13 @@ pub fn violations(state: &State) -> Vec<String> {
 /// No segment or other object has an id that was never reserved on the log, unless a Milvus gave it.
 fn ids_were_handed_out(state: &State, found: &mut Vec<String>) {
     let bound = state.id_bound();
-    let is_nobodys = |id: &&SegmentId| (bound..MILVUS_IDS.begin).contains(&id.0);
-    for id in state.segments.keys().filter(is_nobodys) {
+    let is_nobodys = |id: &SegmentId| (bound..MILVUS_IDS.begin).contains(&id.0);
+    for id in state
+        .segments
+        .iter()
+        .map(|segment| segment.id)
+        .filter(is_nobodys)
+    {
         found.push(format!(
             "segment {id} has an id at or above the bound {bound}"
         ));
@@ -40,7 +45,7 @@ fn ids_were_handed_out(state: &State, found: &mut Vec<String>) {
 
 /// Rows and times of segments fit their state.
 fn segments_are_sound(state: &State, found: &mut Vec<String>) {
-    for segment in state.segments.values() {
+    for segment in &state.segments {
         let id = segment.id;
         if segment.rows < 0 || segment.delta_rows < 0 {
             found.push(format!("segment {id} has a negative row count"));
@@ -68,7 +73,7 @@ fn indexes_agree(state: &State, found: &mut Vec<String>) {
     let in_sets = |sets: &BTreeMap<_, IdSet>| sets.values().map(IdSet::len).sum::<usize>();
     let stored = state
         .segments
-        .values()
+        .iter()
         .filter(|segment| segment.state != SegmentState::Dropped)
         .count();
     if in_sets(&state.by_channel) != stored {
@@ -76,7 +81,7 @@ fn indexes_agree(state: &State, found: &mut Vec<String>) {
     }
     let unflushed = state
         .segments
-        .values()
+        .iter()
         .filter(|segment| {
             matches!(
                 segment.state,
@@ -90,7 +95,7 @@ fn indexes_agree(state: &State, found: &mut Vec<String>) {
     }
     let level0 = state
         .segments
-        .values()
+        .iter()
         .filter(|segment| segment.state != SegmentState::Dropped && segment.level == Level::L0)
         .count();
     if in_sets(&state.level0) != level0 {
@@ -98,7 +103,7 @@ fn indexes_agree(state: &State, found: &mut Vec<String>) {
     }
     let flushed = state
         .segments
-        .values()
+        .iter()
         .filter(|segment| segment.state == SegmentState::Flushed && segment.level != Level::L0)
         .count();
     let in_groups: usize = state.flushed.values().map(IdSet::len).sum();
@@ -112,7 +117,7 @@ fn indexes_agree(state: &State, found: &mut Vec<String>) {
     if by_collection != state.segments.len() {
         found.push("the index of segments by collection disagrees with the segments".into());
     }
-    let sums = SegmentSums::of(state.segments.values().map(Box::as_ref));
+    let sums = SegmentSums::of(state.segments.iter());
     if sums != state.segment_sums {
         found.push("the collection totals disagree with their segments".into());
     }

@@ -11,7 +11,7 @@ mod node;
 pub mod restore;
 pub mod schema;
 pub mod segment;
-mod stream_position;
+mod stream_positions;
 
 pub use analysis::Analysis;
 pub use channel::Channel;
@@ -21,4 +21,4 @@ pub use index::{IndexBuild, IndexFiles};
 pub use job::{Holder, JobStage};
 pub use node::{DataNode, INDEX_NODE_IDS, Presence, node_label};
 pub use segment::{Level, Segment, SegmentState};
-pub use stream_position::StreamPosition;
+pub use stream_positions::StreamPositions;

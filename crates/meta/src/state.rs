@@ -6,7 +6,7 @@
 pub mod change;
 mod channels;
 pub mod files;
-mod id_set;
+mod id_map;
 pub mod key;
 mod lifecycle;
 mod load;
@@ -24,7 +24,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 pub use change::{Delta, RowWrite, StateChange, StateEvent};
-pub(crate) use id_set::IdSet;
+pub(crate) use id_map::{IdMap, IdSet};
 pub(crate) use lifecycle::{CompactionTable, Indexes, Lineage};
 use load::Interner;
 pub use load::{LoadError, Loader, RowReader};
@@ -49,8 +49,7 @@ pub struct State {
     pub(crate) collections: BTreeMap<CollectionId, Arc<pb::CollectionRow>>,
     /// Live collections by name.
     pub(crate) names: BTreeMap<String, CollectionId>,
-    /// Boxed, because the map's nodes are only half full when ids are inserted in order.
-    pub(crate) segments: BTreeMap<SegmentId, Box<Segment>>,
+    pub(crate) segments: IdMap<Segment>,
     /// Segments of each collection, dropped ones included.
     pub(crate) by_collection: BTreeMap<CollectionId, IdSet>,
     /// How many segments each collection has in each stored state, and how large they are.

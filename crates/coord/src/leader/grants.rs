@@ -20,7 +20,8 @@ use tokio::sync::OwnedMutexGuard;
 pub struct ChannelGrants {
     /// Latest time tick.
     pub tick: Ts,
-    segments: BTreeMap<SegmentId, SegmentGrants>,
+    /// Boxed, because a node of the map has space for eleven entries, and most channels have one.
+    segments: BTreeMap<SegmentId, Box<SegmentGrants>>,
 }
 
 #[derive(Debug, Default)]

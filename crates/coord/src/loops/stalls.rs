@@ -125,7 +125,7 @@ fn awaited(
         let sealed = state
             .unflushed_on(&row.name)
             .filter(|segment| state.effective_state(segment) == SegmentState::Sealed)
-            .map(|segment| (segment.id.0, segment.files_rev))
+            .map(|segment| (segment.id.0, segment.files_rev.into()))
             .collect();
         let behind = is_durable(state, row).err();
         let behind = behind.map(|behind| (0, behind.checkpoint.0));

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use prost::Message;
-use quorate_meta::model::{Level, Segment, SegmentState, StreamPosition};
+use quorate_meta::model::{Level, Segment, SegmentState, StreamPositions};
 use quorate_meta::pb::{self, BuildState, LogKind};
 use quorate_meta::validation::path::log_path;
 use quorate_meta::{CollectionId, PartitionId, SegmentId, Ts};
@@ -67,16 +67,20 @@ pub(crate) fn taken_segment(
         ));
     };
     let channel: Arc<str> = Arc::from(told.insert_channel.as_str());
-    let place = |position: Option<&MsgPosition>| {
-        let position = position.map(from_position);
-        let position = position.filter(|position| position.ts != 0);
-        position.map_or((Ts::ZERO, StreamPosition::default()), |position| {
-            let place = StreamPosition::from_position(&position, &channel);
-            (Ts(position.ts), place)
-        })
+    let position = |position: Option<&MsgPosition>| {
+        position
+            .map(from_position)
+            .filter(|position| position.ts != 0)
     };
-    let (start, start_place) = place(told.start_position.as_ref());
-    let (dml, dml_place) = place(told.dml_position.as_ref());
+    let (mut start, mut dml, mut positions) = (Ts::ZERO, Ts::ZERO, StreamPositions::default());
+    if let Some(position) = position(told.start_position.as_ref()) {
+        positions.set_start(&position, &channel);
+        start = Ts(position.ts);
+    }
+    if let Some(position) = position(told.dml_position.as_ref()) {
+        positions.set_dml(&position, &channel);
+        dml = Ts(position.ts);
+    }
     let segment = Segment {
         state,
         level,
@@ -88,8 +92,7 @@ pub(crate) fn taken_segment(
         dropped_at: Ts::from_ms(told.dropped_at / 1_000_000),
         start,
         dml,
-        start_place,
-        dml_place,
+        positions,
         compacted_from: told.created_by_compaction,
         compacted: told.compacted,
         is_importing: told.is_importing,

@@ -107,7 +107,9 @@ impl Coordinator {
             };
             (segment.cloned(), known, state.feature_level())
         };
-        let files_rev = segment.as_ref().map_or(0, |segment| segment.files_rev);
+        let files_rev = segment
+            .as_ref()
+            .map_or(0, |segment| segment.files_rev.into());
         let segment = segment.unwrap_or_else(|| {
             reported_logs::future_segment(
                 request.segment_id,

@@ -227,7 +227,7 @@ fn check_input(
             ),
         ));
     }
-    if segment.files_rev != input.files_rev {
+    if u64::from(segment.files_rev) != input.files_rev {
         return Err(files_changed(segment, input.files_rev));
     }
     Ok(())

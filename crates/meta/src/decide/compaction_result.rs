@@ -169,7 +169,7 @@ impl Result<'_> {
                     ),
                 ));
             }
-            if segment.files_rev != files_rev {
+            if u64::from(segment.files_rev) != files_rev {
                 return Err(files_changed(segment, files_rev));
             }
             inputs.push(segment);

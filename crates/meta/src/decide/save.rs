@@ -12,7 +12,7 @@ use super::{Ctx, RejectReason, changed, collection::no_collection, late_deletes,
 use crate::command::CommandOutcome;
 use crate::feature::{CHECKED_FACTS, OWN_CHANNELS, REPEATED_SAVES};
 use crate::id::{CollectionId, DataNodeId, PartitionId, SegmentId};
-use crate::model::{Channel, Level, Segment, SegmentState, StreamPosition};
+use crate::model::{Channel, Level, Segment, SegmentState};
 use crate::pb;
 use crate::ranges::RangeSet;
 use crate::state::remains::is_partition_restorable;
@@ -34,7 +34,7 @@ pub(super) fn save_binlogs(
         Ok(segment) => segment,
         Err(outcome) => return outcome,
     };
-    if !cmd.refs.is_empty() && segment.files_rev != cmd.files_rev {
+    if !cmd.refs.is_empty() && u64::from(segment.files_rev) != cmd.files_rev {
         return reject(
             RejectReason::FilesChanged,
             format!(
@@ -310,14 +310,14 @@ pub(super) fn move_one(segment: &mut Segment, position: &pb::Position, is_start:
     if is_start {
         let first = segment.start.is_zero() && !ts.is_zero();
         if first {
-            segment.start_place = StreamPosition::from_position(position, &segment.channel);
+            segment.positions.set_start(position, &segment.channel);
             segment.start = ts;
         }
         first
     } else {
         let forward = ts > segment.dml;
         if forward {
-            segment.dml_place = StreamPosition::from_position(position, &segment.channel);
+            segment.positions.set_dml(position, &segment.channel);
             segment.dml = ts;
         }
         forward

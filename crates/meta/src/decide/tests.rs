@@ -292,7 +292,10 @@ impl Store {
 
     /// Deletes saved for a segment: level one, or a level-zero segment of its own.
     fn delete(&mut self, id: i64, log_id: i64, rows: i64, level: u32, at_ms: u64) {
-        let rev = self.state.segment(SegmentId(id)).map_or(0, |s| s.files_rev);
+        let rev = self
+            .state
+            .segment(SegmentId(id))
+            .map_or(0, |s| s.files_rev.into());
         let position = pb::SegmentPosition {
             segment_id: id,
             position: Some(pb::Position {
@@ -329,7 +332,7 @@ impl Store {
     fn rev(&self, id: i64) -> pb::SegmentRev {
         pb::SegmentRev {
             segment_id: id,
-            files_rev: self.state.segment(SegmentId(id)).unwrap().files_rev,
+            files_rev: self.state.segment(SegmentId(id)).unwrap().files_rev.into(),
         }
     }
 

@@ -206,7 +206,7 @@ fn builds_belong_to_segments_and_indexes(state: &State, found: &mut Vec<String>)
     if indexes.by_segment.len() != indexes.builds.len() || counted != indexes.builds.len() {
         found.push("a segment has two builds of an index".into());
     }
-    for segment in state.segments.values() {
+    for segment in &state.segments {
         let lacks = segment.state == SegmentState::Flushed
             && segment.level != Level::L0
             && state.unbuilt(segment).next().is_some();
@@ -232,7 +232,7 @@ fn builds_belong_to_segments_and_indexes(state: &State, found: &mut Vec<String>)
 }
 
 fn condemned_segments_are_dropped(state: &State, found: &mut Vec<String>) {
-    for segment in state.segments.values() {
+    for segment in &state.segments {
         let condemned = !segment.condemned_at.is_zero();
         if condemned && segment.state != SegmentState::Dropped {
             found.push(format!(

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::StreamPosition;
+use super::StreamPositions;
 use crate::id::{CollectionId, PartitionId, SegmentId};
 use crate::pb;
 use crate::time::Ts;
@@ -132,7 +132,7 @@ pub struct Segment {
     /// Why it was sealed (`pb::SealReason`).
     pub seal_reason: u8,
     /// Grows with every change of its file list.
-    pub files_rev: u64,
+    pub files_rev: u32,
     /// Bytes of all its log files in memory form.
     pub size_bytes: u64,
     /// Insert log files of one field: saves that brought rows.
@@ -149,10 +149,8 @@ pub struct Segment {
     pub start: Ts,
     /// Timestamp of its last saved position.
     pub dml: Ts,
-    /// Where its first position is.
-    pub start_place: StreamPosition,
-    /// Where its last saved position is.
-    pub dml_place: StreamPosition,
+    /// The stream messages of those two positions.
+    pub positions: StreamPositions,
     /// When garbage collection condemned it; zero = not. No reader's view contains it from then on.
     pub condemned_at: Ts,
     /// When its rows were distributed by the clustering key; zero = never.
@@ -202,8 +200,7 @@ impl Segment {
             delta_files: 0,
             start: Ts::ZERO,
             dml: Ts::ZERO,
-            start_place: StreamPosition::default(),
-            dml_place: StreamPosition::default(),
+            positions: StreamPositions::default(),
             condemned_at: Ts::ZERO,
             clustered_at: Ts::ZERO,
             compacted_from: false,
@@ -271,16 +268,17 @@ impl Segment {
 
     /// Its first position; `None`: it has none yet.
     pub fn start_position(&self) -> Option<pb::Position> {
-        (!self.start.is_zero()).then(|| self.start_place.to_position(self.start, &self.channel))
+        (!self.start.is_zero()).then(|| self.positions.start(self.start, &self.channel))
     }
 
     /// Its last saved position.
     pub fn dml_position(&self) -> Option<pb::Position> {
-        (!self.dml.is_zero()).then(|| self.dml_place.to_position(self.dml, &self.channel))
+        (!self.dml.is_zero()).then(|| self.positions.dml(self.dml, &self.channel))
     }
 
     /// The row as stored.
     pub fn to_row(&self) -> pb::SegmentRow {
+        let (start_place, dml_place) = self.positions.to_stored();
         pb::SegmentRow {
             id: self.id.0,
             collection_id: self.collection.0,
@@ -297,15 +295,15 @@ impl Segment {
             sealed_at: self.sealed_at.0,
             dropped_at: self.dropped_at.0,
             seal_reason: u32::from(self.seal_reason),
-            files_rev: self.files_rev,
+            files_rev: self.files_rev.into(),
             size_bytes: self.size_bytes,
             insert_files: self.insert_files,
             files: self.files,
             delta_rows: self.delta_rows,
             start_ts: self.start.0,
             dml_ts: self.dml.0,
-            start_place: self.start_place.to_stored(),
-            dml_place: self.dml_place.to_stored(),
+            start_place,
+            dml_place,
             compacted_from: self.compacted_from,
             compacted: self.compacted,
             condemned_at: self.condemned_at.0,
@@ -336,7 +334,7 @@ impl Segment {
             sealed_at: Ts(row.sealed_at),
             dropped_at: Ts(row.dropped_at),
             seal_reason: u8::try_from(row.seal_reason).ok()?,
-            files_rev: row.files_rev,
+            files_rev: u32::try_from(row.files_rev).ok()?,
             size_bytes: row.size_bytes,
             insert_files: row.insert_files,
             files: row.files,
@@ -345,8 +343,7 @@ impl Segment {
             delta_files: row.delta_files,
             start: Ts(row.start_ts),
             dml: Ts(row.dml_ts),
-            start_place: StreamPosition::from_stored(&row.start_place),
-            dml_place: StreamPosition::from_stored(&row.dml_place),
+            positions: StreamPositions::from_stored(&row.start_place, &row.dml_place),
             condemned_at: Ts(row.condemned_at),
             clustered_at: Ts(row.clustered_at),
             compacted_from: row.compacted_from,

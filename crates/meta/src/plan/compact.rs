@@ -403,6 +403,6 @@ fn total(rows: impl Iterator<Item = i64>) -> i64 {
 fn rev_of(segment: &Segment) -> pb::SegmentRev {
     pb::SegmentRev {
         segment_id: segment.id.0,
-        files_rev: segment.files_rev,
+        files_rev: segment.files_rev.into(),
     }
 }

@@ -341,7 +341,7 @@ impl Delta {
     pub fn put_files(&mut self, segment: &Segment, files: &[pb::BinlogRef]) {
         self.changes.push(StateChange::Files {
             segment: segment.id,
-            files_rev: segment.files_rev,
+            files_rev: segment.files_rev.into(),
             files: files.to_vec(),
         });
     }

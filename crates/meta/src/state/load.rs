@@ -7,6 +7,7 @@ use bytes::Bytes;
 use prost::Message;
 use quorate_planted::planted;
 
+use super::IdMap;
 use super::segments::Group;
 use super::{State, StateChange, key};
 use crate::id::SegmentId;
@@ -66,7 +67,8 @@ impl RowReader {
 #[derive(Debug, Default)]
 pub struct Loader {
     state: State,
-    segments: Vec<(SegmentId, Box<Segment>)>,
+    segments: IdMap<Segment>,
+
     groups: BTreeMap<Group, Vec<SegmentId>>,
 }
 
@@ -81,7 +83,7 @@ impl Loader {
             segment.channel = self.state.intern(&segment.channel);
             let group = self.groups.entry(Group::of(&segment)).or_default();
             group.push(segment.id);
-            self.segments.push((segment.id, Box::new(segment)));
+            self.segments.insert(segment);
         }
     }
 

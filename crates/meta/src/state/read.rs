@@ -137,14 +137,12 @@ impl State {
 
     /// A segment, whatever its state.
     pub fn segment(&self, id: SegmentId) -> Option<&Segment> {
-        self.segments.get(&id).map(Box::as_ref)
+        self.segments.get(id)
     }
 
     /// All segments behind `after`, by id.
     pub fn segments_after(&self, after: SegmentId) -> impl Iterator<Item = &Segment> {
-        self.segments
-            .range((Bound::Excluded(after), Bound::Unbounded))
-            .map(|(_, segment)| segment.as_ref())
+        self.segments.after(after)
     }
 
     /// Segments of a collection, by id, dropped ones included.
@@ -163,7 +161,7 @@ impl State {
         after: SegmentId,
     ) -> impl Iterator<Item = SegmentId> {
         let ids = self.by_collection.get(&collection).into_iter();
-        ids.flat_map(move |ids| ids.after(after))
+        ids.flat_map(move |ids| ids.after(after).copied())
     }
 
     /// Segments of a partition that are stored as Flushed, by channel. Those of level zero are not among them.

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::{IdSet, State};
+use super::{IdMap, IdSet, State};
 use crate::id::{CollectionId, PartitionId, SegmentId};
 use crate::model::{IndexBuild, Level, Segment, SegmentState};
 use crate::pb;
@@ -36,8 +36,17 @@ impl State {
     pub(super) fn put_segment(&mut self, mut segment: Segment) {
         segment.channel = self.intern(&segment.channel);
         let id = segment.id;
-        let old = self.segments.remove(&id);
-        let (before, group) = (old.as_deref().map(Group::of), Group::of(&segment));
+        let old = self.segments.get(id);
+        if let Some(old) = old {
+            self.segment_sums.remove(old);
+        }
+        self.segment_sums.add(&segment);
+        let (before, group) = (old.map(Group::of), Group::of(&segment));
+        if self.lacks_index(&segment) {
+            self.unindexed.insert(id);
+        } else if before.is_some() {
+            self.unindexed.remove(&id);
+        }
         // Most changes leave a segment in its sets.
         if before.as_ref() != Some(&group) {
             if let Some(before) = before {
@@ -45,39 +54,28 @@ impl State {
             }
             self.list(group, &[id], true);
         }
-        if let Some(old) = &old {
-            self.segment_sums.remove(old);
-        }
-        self.segment_sums.add(&segment);
-        if self.lacks_index(&segment) {
-            self.unindexed.insert(id);
-        } else if old.is_some() {
-            self.unindexed.remove(&id);
-        }
-        self.segments.insert(id, Box::new(segment));
+        self.segments.insert(segment);
     }
 
-    /// Puts all segments into an empty state. They are in the order of their ids; `groups` has the members of each set.
+    /// Puts all segments into an empty state. `groups` has the members of each set.
     pub(super) fn put_all_segments(
         &mut self,
-        segments: Vec<(SegmentId, Box<Segment>)>,
+        segments: IdMap<Segment>,
         groups: BTreeMap<Group, Vec<SegmentId>>,
     ) {
         for (group, ids) in groups {
             self.list(group, &ids, true);
         }
-        for (_, segment) in &segments {
+        for segment in &segments {
             self.segment_sums.add(segment);
         }
-        let unindexed = segments
-            .iter()
-            .filter(|(_, segment)| self.lacks_index(segment));
-        self.unindexed = unindexed.map(|(id, _)| *id).collect();
-        self.segments = segments.into_iter().collect();
+        let unindexed = segments.iter().filter(|segment| self.lacks_index(segment));
+        self.unindexed = unindexed.map(|segment| segment.id).collect();
+        self.segments = segments;
     }
 
     pub(super) fn forget_segment(&mut self, id: SegmentId) {
-        if let Some(old) = self.segments.remove(&id) {
+        if let Some(old) = self.segments.remove(id) {
             self.list(Group::of(&old), &[id], false);
             self.segment_sums.remove(&old);
         }
@@ -169,7 +167,9 @@ fn set_members<K: Ord>(sets: &mut BTreeMap<K, IdSet>, key: K, ids: &[SegmentId],
         let set = sets.entry(key).or_default();
         ids.iter().for_each(|id| set.insert(*id));
     } else if let Some(set) = sets.get_mut(&key) {
-        ids.iter().for_each(|id| set.remove(*id));
+        for id in ids {
+            set.remove(*id);
+        }
         if set.is_empty() {
             sets.remove(&key);
         }

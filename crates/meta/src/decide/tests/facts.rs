@@ -31,7 +31,7 @@ fn save_of(store: &Store, segment: i64, rows: i64) -> pb::SaveBinlogs {
     let rev = store
         .state
         .segment(SegmentId(segment))
-        .map_or(0, |s| s.files_rev);
+        .map_or(0, |s| s.files_rev.into());
     let mut save = save(segment, 1, segment + rev as i64 * 100, rev, 0..0);
     save.refs[0].rows = rows;
     save.added_rows = rows;

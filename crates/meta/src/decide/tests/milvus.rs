@@ -64,7 +64,7 @@ fn begin(store: &mut Store, inputs: &[i64]) {
 /// Deletes that the data node saves for a segment.
 fn deletes(store: &Store, segment: i64) -> pb::SaveBinlogs {
     let rev = store.state.segment(SegmentId(segment));
-    let rev = rev.map_or(0, |segment| segment.files_rev);
+    let rev = rev.map_or(0, |segment| segment.files_rev.into());
     let mut file = delta(DELETES, 3);
     let (collection, partition) = (FIRST_ID, FIRST_ID + 1);
     file.path = format!("files/delta_log/{collection}/{partition}/{segment}/{DELETES}");

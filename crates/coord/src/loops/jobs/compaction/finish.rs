@@ -107,10 +107,11 @@ pub(super) fn command(
         };
         command.inputs.push(pb::SegmentRev {
             segment_id: id.0,
-            files_rev: segment.files_rev,
+            files_rev: segment.files_rev.into(),
         });
         let seen = read.and_then(|read| read.inputs.get(&id));
-        let unchanged = seen.map_or(input.files_rev, |(rev, _)| *rev) == segment.files_rev;
+        let unchanged =
+            seen.map_or(input.files_rev, |(rev, _)| *rev) == u64::from(segment.files_rev);
         if unchanged {
             continue;
         }

@@ -190,7 +190,8 @@ fn read_files(coordinator: &Coordinator, row: &Compaction) -> Result<(Compaction
             .filter(|file| file.kind() == pb::LogKind::Delta)
             .map(|file| file.log_id)
             .collect();
-        read.inputs.insert(segment_id, (segment.files_rev, deltas));
+        read.inputs
+            .insert(segment_id, (segment.files_rev.into(), deltas));
         told.total_rows = told.total_rows.saturating_add(segment.rows);
         told.segment_binlogs
             .push(binlogs(wire::to_segment_info(&state, segment, &files)));

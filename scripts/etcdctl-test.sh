@@ -363,12 +363,24 @@ contents() {
     timeout 60 "$ETCDCTL" --endpoints="$1" lease list | sort
 }
 
+# etcdctl's locks and elections leave short leases behind. One could expire between the snapshot and the comparison.
+revoke_short_leases() {
+    local id
+    for id in $(timeout 60 "$ETCDCTL" --endpoints="$REPLICAS" lease list | tail -n +2); do
+        [[ $("$ETCDCTL" --endpoints="$REPLICAS" lease timetolive "$id") != *"TTL(600s)"* ]] || continue
+        # It may have expired meanwhile.
+        "$ETCDCTL" --endpoints="$REPLICAS" lease revoke "$id" &>/dev/null || true
+    done
+    [[ $(timeout 60 "$ETCDCTL" --endpoints="$REPLICAS" lease list) != "found 0 "* ]] || fail "no lease is left to compare"
+}
+
 # A new member of etcd must restore a snapshot of the replicas, and new replicas must copy one of that member.
 snapshots() {
     local member file=$ROOT/replicas.snapshot revision status port
     member=$(own_network).1
     local cluster=(--name restored --initial-cluster "restored=http://$member:2380"
         --initial-advertise-peer-urls "http://$member:2380" --data-dir "$ROOT/restored")
+    revoke_short_leases
     "$ETCDCTL" --endpoints="${REPLICAS%%,*}" snapshot save "$file" >"$ROOT/snapshots.log" 2>&1
     revision=$("$ETCDCTL" --endpoints="$REPLICAS" get x -w json | sed 's/.*"revision":\([0-9]*\).*/\1/')
     # Hash, revision, number of rows and size.

@@ -122,7 +122,7 @@ pub trait Engine: Send + Sync {
     /// Rewrites the tables of a range without its deleted rows, and returns when that is done.
     fn rewrite_range(&self, _from: &[u8], _to: &[u8]) {}
 
-    /// Starts to write the newest format, after [`Volume::upgrade`].
+    /// Starts to write the newest format, after its volume was upgraded.
     fn upgrade(&self) -> io::Result<()> {
         Ok(())
     }

@@ -7,7 +7,8 @@ use std::slice;
 use crate::id::SegmentId;
 use crate::model::Segment;
 
-/// Bounds the bytes that an insertion or a removal moves. A full chunk of segments nearly fills an allocation of this size.
+/// Bounds the bytes that an insertion or a removal moves. A full chunk of segments nearly fills an allocation of
+/// this size.
 const CHUNK_BYTES: usize = 10 << 10;
 
 /// An item that contains its own key.
@@ -31,7 +32,7 @@ pub(crate) type IdSet = IdMap<SegmentId>;
 
 #[derive(Clone, Debug)]
 pub(crate) struct IdMap<T> {
-    /// None is empty.
+    /// No chunk is empty.
     chunks: Vec<Chunk<T>>,
     len: usize,
 }

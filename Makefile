@@ -46,7 +46,7 @@ DURATION ?= 10m
 FIGURES ?= $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/quorate/cost.json
 
 .DEFAULT_GOAL := help
-.PHONY: help setup build quorate replica lab program programs demo demo-selftest up soak sim dist dist-test test test-slow test-ci test-all lint-replica lint-fuzz docs test-store cluster-test alerts-test browser-test test-faults faults-setup jepsen jepsen-smoke jepsen-selftest jepsen-compare jepsen-calm jepsen-stalled jepsen-distance fuzz http2-test jepsen-setup etcd-diff etcd-selftest etcd-replay etcdctl-test etcd-clients-test kubernetes-test milvus-test check-wire descriptors bench-api bench-backup bench-capacity bench-compaction bench-cost bench-etcd bench-large bench-milvus bench-scale bench-sidecar bench-store fmt lint clean-data datacoord-replay milvus milvus-demo deployments-test etcd-command-test kubeadm-join-test
+.PHONY: help setup build quorate replica lab program programs demo demo-selftest up soak sim dist dist-test deny test test-slow test-ci test-all lint-replica lint-fuzz docs test-store cluster-test alerts-test browser-test test-faults faults-setup jepsen jepsen-smoke jepsen-selftest jepsen-compare jepsen-calm jepsen-stalled jepsen-distance fuzz http2-test jepsen-setup etcd-diff etcd-selftest etcd-replay etcdctl-test etcd-clients-test kubernetes-test milvus-test check-wire descriptors bench-api bench-backup bench-capacity bench-compaction bench-cost bench-etcd bench-large bench-milvus bench-scale bench-sidecar bench-store fmt lint clean-data datacoord-replay milvus milvus-demo deployments-test etcd-command-test kubeadm-join-test
 
 help: ## list the targets
 	@echo "make TARGET, where TARGET is one of"
@@ -89,11 +89,14 @@ milvus: program ## run Milvus 2.3.5 on three replicas that are its etcd and its 
 milvus-demo: program ## kill the leader while Milvus inserts rows, print the gap, and count the rows
 	@scripts/milvus.sh $(QUORATE) --demo
 
-dist: lab ## build a Debian package and a tarball in dist/; PGO=0 is faster to build
+dist: lab ## build the files of a release in dist/: Debian package, tar files, chart, licenses and checksums; PGO=0 is faster to build
 	@scripts/dist.sh $(OPTIMIZED)/quorate dist
 
 dist-test: dist ## install the package in a minimal Debian root directory, and run the demo there; as root
 	@scripts/dist-test.sh dist
+
+deny: ## check the dependencies for security advisories, licenses and sources; OFFLINE=1 leaves out the advisories
+	@scripts/deny.sh $(if $(OFFLINE),bans licenses sources)
 
 demo-selftest: program ## check that the demo detects wrong rows, lost objects and orphans
 	@$(QUORATE) demo --selftest
@@ -126,7 +129,7 @@ test-ci: ## after make test, the rest of CI: short runs of the simulation, Jepse
 	@scripts/steps.sh $(CI_STEPS)
 
 test-all: ## the release gate: CI, the slow tests, and on the optimized build real Milvus, Kubernetes, Prometheus, a browser and the package; as root
-	@scripts/steps.sh test $(CI_STEPS) test-slow demo-selftest http2-test "fuzz MINUTES=1" jepsen-stalled \
+	@scripts/steps.sh test $(CI_STEPS) test-slow "deny OFFLINE=1" demo-selftest http2-test "fuzz MINUTES=1" jepsen-stalled \
 		$(foreach step,etcd-clients-test alerts-test browser-test milvus-demo deployments-test kubeadm-join-test,"$(step) PROFILE=release") \
 		"milvus-test MINUTES=1 SILENCE=20 PROFILE=release" "kubernetes-test ROUNDS=1 PROFILE=release" \
 		"sim FROM=11 SEEDS=40 PROFILE=release" dist-test
@@ -137,8 +140,8 @@ test-store: setup ## test only the store: openraft's suite, models, crashes, cor
 cluster-test: program ## test what cluster/ ships: units, TLS, rolling restart, replacing a node
 	@scripts/cluster-test.sh $(QUORATE)
 
-deployments-test: program ## run the compose files and the chart of cluster/ with real Milvus and MinIO in network namespaces; as root: ONLY=…
-	@scripts/deployments-test.sh $(TARGET) $(QUORATE) $(if $(ONLY),--only $(ONLY))
+deployments-test: program ## run the compose files and the chart of cluster/ in network namespaces: with real Milvus and MinIO, scaled, and with lost volumes; as root: ONLY=… OTHER=…/earlier/quorate
+	@scripts/deployments-test.sh $(TARGET) $(QUORATE) $(if $(ONLY),--only $(ONLY)) $(if $(OTHER),--other $(OTHER))
 
 kubeadm-join-test: program ## swap kubeadm's local etcd for Quorate, and add two members with the real kubeadm; as root
 	@scripts/kubeadm-join-test.sh $(TARGET) $(QUORATE)

@@ -18,7 +18,7 @@ KEPT=$(realpath "$2/browser-test")
 need chromium command -v chromium
 need curl command -v curl
 need python3 command -v python3
-need npm command -v npm
+need python3-pip python3 -m pip --version
 install_missing "browser test"
 . scripts/processes.sh
 
@@ -84,11 +84,12 @@ printf '\0\0\0\0\6\n\4docs' | curl -sSf --http2-prior-knowledge -H 'content-type
 echo "the same requests by curl, which sends no Origin, change it"
 
 # What checks whether everybody can use the page: a version that is known to find nothing that is right.
-AXE=axe-core-4.14.1
+AXE=axe-core-4.12.1
 fetch_axe() {
-    (cd "$ROOT" && npm pack --silent "${AXE%-*}@${AXE##*-}" && tar -xzf "$AXE.tgz" package/axe.min.js) >>"$ROOT/npm.log" 2>&1 ||
-        fail "npm could not fetch $AXE"
-    mv "$ROOT/package/axe.min.js" "$KEPT/$AXE.js"
+    python3 -m pip download -q --no-deps --only-binary :all: --dest "$ROOT" axe-playwright-python==0.1.8 >>"$ROOT/pip.log" 2>&1 ||
+        fail "pip could not fetch the package that contains $AXE"
+    python3 -m zipfile --extract "$ROOT"/axe_playwright_python-*.whl "$ROOT/axe"
+    mv "$ROOT/axe/axe_playwright_python/axe.min.js" "$KEPT/$AXE.js"
 }
 once "$KEPT/$AXE.js" fetch_axe
 

@@ -35,6 +35,8 @@ def check_compose(path):
     compose = load(path)
     services = compose.get("services", {})
     volumes = compose.get("volumes", {})
+    if sum("build" in service for service in services.values()) != 1:
+        problem(path, "exactly one service must build the image")
     for name, service in services.items():
         if "extends" in service:
             base = service["extends"]
@@ -116,6 +118,7 @@ INSTALLED = [
     {**BUCKET, "s3": {"endpoint": "https://s3:9000", "secretName": "s3"}, "tls": {"generate": True}},
     {"dataNodes": {"volume": {"enabled": True}}, "access": {"enabled": True}},
     {"dataNodes": {"count": 0}},
+    {**BUCKET, "replicas": {"count": 0}},
     {**BUCKET, "tls": {"generate": True, "clients": False}},
     *(load(f"{directory}/quorate-values.yaml") for directory in MILVUS),
 ]
@@ -126,6 +129,9 @@ REJECTED = {
     "Set dataNodes.objectStore": {**DATACOORD, "dataNodes": {"count": 0}},
     "Set milvus.dataCoordPort": {**DATACOORD, "dataNodes": {**BUCKET["dataNodes"], "count": 0}},
     "must be node, pod or empty": {**BUCKET, "milvus": {"sidecar": True}},
+    "covers nine replicas": {**BUCKET, "tls": {"generate": True}, "replicas": {"count": 11}},
+    "needs replicas.recover.clusterId": {**BUCKET, "replicas": {"recover": {"pod": "test-0"}}},
+    "cuont": {**BUCKET, "replicas": {"cuont": 5}},
     "requires tls.clients=true": {**BUCKET, "tls": {"clients": False}, "access": {"enabled": True}},
 }
 
@@ -229,6 +235,8 @@ services = sum(map(check_compose, ["cluster/compose/compose.yaml", *sorted(glob.
 for directory in MILVUS:
     check_milvus(directory)
 templates = check_chart("cluster/helm/quorate")
+if load("cluster/helm/quorate/alerts.yml") != load("cluster/prometheus/alerts.yml"):
+    problem("cluster/helm/quorate/alerts.yml", "differs from cluster/prometheus/alerts.yml; copy that file")
 installed = check_installed("cluster/helm/quorate")
 for text in problems:
     print(f"error: {text}", file=sys.stderr)

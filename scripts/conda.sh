@@ -11,14 +11,35 @@ conda_programs() {
 
 # fetch_programs: fetches what conda_programs wants.
 fetch_programs() {
-    command -v micromamba >/dev/null ||
-        fail "there is no micromamba, which fetches ${wanted[*]}; install it: https://mamba.readthedocs.io"
-    printf 'fetching %s from conda-forge (once)\n' "${wanted[*]}"
-    rm -rf "$folder/new" "$folder/packages"
-    MAMBA_ROOT_PREFIX=$folder/packages CONDA_PKGS_DIRS=$folder/packages \
-        micromamba create -q -y -p "$folder/new" --override-channels -c conda-forge "${wanted[@]}" ||
-        fail "could not fetch ${wanted[*]} from conda-forge; see the errors above"
+    create_environment "$folder/new" "${wanted[@]}"
     # The rename shows that it is complete.
     mv "$folder/new/bin" "$PROGRAMS"
-    rm -rf "$folder/new" "$folder/packages"
+    rm -rf "$folder/new"
+}
+
+# conda_prefix PACKAGE=VERSION: sets PREFIX to a whole environment, for a program that needs its other files.
+conda_prefix() {
+    local wanted=$1
+    PREFIX=${XDG_CACHE_HOME:-$HOME/.cache}/quorate/conda/$1/prefix
+    once "$PREFIX.complete" fetch_prefix
+}
+
+# fetch_prefix: fetches what conda_prefix wants. An environment cannot be moved, so a file shows that it is complete.
+fetch_prefix() {
+    create_environment "$PREFIX" "$wanted"
+    touch "$PREFIX.complete"
+}
+
+# create_environment DIRECTORY PACKAGE=VERSION...
+create_environment() {
+    local directory=$1 packages=$1.packages
+    shift
+    command -v micromamba >/dev/null ||
+        fail "there is no micromamba, which fetches $*; install it: https://mamba.readthedocs.io"
+    printf 'fetching %s from conda-forge (once)\n' "$*"
+    rm -rf "$directory" "$packages"
+    MAMBA_ROOT_PREFIX=$packages CONDA_PKGS_DIRS=$packages \
+        micromamba create -q -y -p "$directory" --override-channels -c conda-forge "$@" ||
+        fail "could not fetch $* from conda-forge; see the errors above"
+    rm -rf "$packages"
 }

@@ -28,6 +28,9 @@ as_user() { inside setpriv --reuid nobody --regid nogroup --clear-groups sh -c "
 # Runs a command, and shows its output only if it fails.
 quietly() { "$@" >"$root/log" 2>&1 || { cat "$root/log" >&2 && fail "$*"; }; }
 
+(cd "$1" && sha256sum --check --quiet SHA256SUMS) || fail "the checksums are wrong"
+step "the checksums are right"
+
 # The suppressed tag is about Debian's requests for new packages.
 lintian --fail-on error,warning --suppress-tags initial-upload-closes-no-bugs "$package" 2>/dev/null ||
     fail "lintian finds mistakes"
@@ -37,6 +40,10 @@ quietly debootstrap --variant=minbase "${SUITE:-bookworm}" "$root" "${MIRROR:-ht
 mount -t proc proc "$root/proc"
 cp "$package" "$root/tmp/quorate.deb"
 tar --extract --file "$archive" --directory "$root/opt"
+scripts/check-portable.sh "$root"/opt/quorate-*/usr/bin/quorate || fail "the binary does not run on all supported systems"
+as_user "/opt/quorate-*/usr/bin/quorate demo" | tail -n 3
+step "the demo passed from the tar file, before any package was installed"
+
 quietly inside apt-get install -y /tmp/quorate.deb
 step "installed on a bare system"
 

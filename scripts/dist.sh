@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# Makes the packages for other machines: dist.sh QUORATE FOLDER. They are a Debian package, a tar file with the same
-# content for other systems, the binary's debug symbols, and a tar file with quorate-lab, which must be beside the
-# binary. The same source and binaries give the same files.
+# Makes the files of a release: dist.sh QUORATE FOLDER. They are a Debian package, a tar file with the same content for
+# other systems, the binary's debug symbols, a tar file with quorate-lab, which must be beside the binary, the chart, the
+# dependencies with their licenses, and checksums. The same source and binaries give the same files.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 # shellcheck source=scripts/packages.sh
@@ -19,6 +19,8 @@ headers=$(objdump --private-headers "$binary")
 if grep -q 'NEEDED.*rocksdb' <<<"$headers"; then
     fail "$binary loads RocksDB from this machine; make dist builds one that links it statically"
 fi
+
+scripts/check-portable.sh "$binary" || echo "warning: build on Ubuntu 22.04 or Debian 12 for a release" >&2
 
 version=$("$binary" --version | cut -d' ' -f2)
 architecture=$(dpkg --print-architecture)
@@ -38,10 +40,10 @@ packed() {
     mkdir -p "$root/$(dirname "$1")"
     gzip -9n >"$root/$1"
 }
-# archived FOLDER: makes a tar file from a folder below $work, with the same name.
+# archived FOLDER [FILE]: makes a tar file from a folder below $work, by default with the same name.
 archived() {
     tar --create --sort=name --mtime="@$SOURCE_DATE_EPOCH" --owner=0 --group=0 --numeric-owner \
-        --directory "$work" "$1" | gzip -9n >"$out/$1.tar.gz"
+        --directory "$work" "$1" | gzip -9n >"$out/${2:-$1.tar.gz}"
 }
 
 # --- the binary, and its symbols apart ------------------------------------------------------------
@@ -82,7 +84,9 @@ for file in cluster/config/* cluster/prometheus/* cluster/grafana/*; do put 644 
 put 644 tests/data/sample.parquet "$doc/examples/sample.parquet"
 put 644 cluster/debian/copyright "$doc/copyright"
 packed "$doc/changelog.gz" <CHANGELOG.md
-python3 scripts/licences.py quorate | packed "$doc/third-party.txt.gz"
+licenses=quorate-$version-licenses.txt
+python3 scripts/licences.py quorate >"$out/$licenses"
+packed "$doc/third-party.txt.gz" <"$out/$licenses"
 packed "$doc/changelog.Debian.gz" <<EOF
 quorate ($revision) unstable; urgency=medium
 
@@ -133,4 +137,12 @@ for script in postinst prerm postrm; do put 755 "cluster/debian/$script" "DEBIAN
     find usr -type f -print0 | sort -z | xargs -0 md5sum >DEBIAN/md5sums)
 dpkg-deb --root-owner-group --build "$root" "$out/quorate_${revision}_$architecture.deb" >/dev/null
 
-(cd "$out" && ls -sh1 "quorate_${revision}_$architecture.deb" "$name.tar.gz" "$symbols" "$lab.tar.gz")
+# --- the chart, and checksums ---------------------------------------------------------------------
+
+# A packaged chart is a tar file of its directory. `helm package` would put the current time into it.
+cp -r --no-preserve=mode cluster/helm/quorate "$work/quorate"
+archived quorate "quorate-$version.tgz"
+
+cd "$out"
+sha256sum quorate[-_]* >SHA256SUMS
+ls -sh1 quorate[-_]* SHA256SUMS

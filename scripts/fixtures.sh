@@ -3,6 +3,7 @@
 # node gets some data of every kind and is killed. Then the folder has
 #   cluster.tar.gz   data folder of the replica (`replica`) and object store (`objects`)
 #   state.snapshot   a snapshot of the same state
+#   backup.tar.gz    the backup target (`backup`), with a first snapshot and the archived log
 #   answers.json     the release's answers about that state
 #   protocol.gz      descriptors of its protocol
 #   commands.txt     its commands, each with its options
@@ -25,7 +26,7 @@ json() { "$QUORATE" "$@" -o json; }
 
 start replica "$QUORATE" server --data-dir "$ROOT/replica" --client-listen $HOST:13333 --peer-listen $HOST:13334 \
     --health-listen $HOST:9091 --set quorate.peer.insecure=true --set quorate.listen.etcd=$HOST:2379 \
-    --set quorate.objectStore.url="$ROOT/objects"
+    --set quorate.objectStore.url="$ROOT/objects" --set quorate.snapshot.target="$ROOT/backup"
 until_true "the cluster is formed" "$QUORATE" init --members $HOST:13334=$HOST:13333
 start node "$QUORATE" datanode --listen $HOST:21124 --object-store "$ROOT/objects" --sync-interval-ms 500
 
@@ -52,6 +53,9 @@ for number in $(seq 100 199); do
 done
 etcd kv/put "{\"key\": \"$(text k/100)\", \"value\": \"$(text again)\", \"lease\": 7}" >/dev/null
 etcd kv/deleterange "{\"key\": \"$(text k/110)\", \"range_end\": \"$(text k/120)\"}" >/dev/null
+# A value that is stored in an entry file and a blob file.
+large=90000
+etcd kv/put "{\"key\": \"$(text large)\", \"value\": \"$(head -c $large /dev/zero | base64 -w0)\"}" >/dev/null
 
 # The answers must stay true, so the data node ends first, and data nodes and jobs are not recorded.
 ended node
@@ -63,15 +67,19 @@ ended node
     printf '"indexes": %s,\n' "$(json index list)"
     printf '"annotations": %s,\n' "$(json meta list)"
     printf '"tokens": %s,\n' "$(json tokens list)"
+    printf '"large_value_bytes": %s,\n' $large
     printf '"keys": %s}\n' "$(etcd kv/range "{\"key\": \"$(text k/)\", \"range_end\": \"$(text k0)\"}")"
 } | python3 -m json.tool >"$OUT/answers.json"
 "$QUORATE" snapshot save "$ROOT/state.snapshot"
 cp "$ROOT/state.snapshot" "$OUT/"
+is_archived() { json status --serving | grep '"lag_ms": 0' >/dev/null; }
+until_true "the log is archived" is_archived
 # The replica is killed, so that later releases must recover its folder.
 kill -KILL "${PIDS[replica]}"
 wait "${PIDS[replica]}" || true
 unset "PIDS[replica]"
 tar --create --sparse --sort=name --owner=0 --group=0 --numeric-owner --directory "$ROOT" replica objects | gzip -9n >"$OUT/cluster.tar.gz"
+tar --create --sort=name --owner=0 --group=0 --numeric-owner --directory "$ROOT" backup | gzip -9n >"$OUT/backup.tar.gz"
 
 "$XTASK" descriptors "$ROOT/protocol"
 gzip -9nc "$ROOT/protocol" >"$OUT/protocol.gz"

@@ -19,6 +19,8 @@ install_missing "Kubernetes test"
 
 conda_programs kubernetes-client=1.34.3
 KUBECTL=$PROGRAMS/kubectl
+conda_programs kubernetes-helm=4.2.0
+HELM=$PROGRAMS/helm
 conda_programs "kubernetes-server=$RELEASE" "kubernetes-node=$RELEASE"
 PYTHONPATH=tests/stores exec scripts/isolated.sh scripts/python.sh -B tests/kubernetes/test.py --quorate "$QUORATE" --etcd "$ETCD" \
-    --programs "$PROGRAMS" --release "$RELEASE" --kubectl "$KUBECTL" "$@"
+    --programs "$PROGRAMS" --release "$RELEASE" --kubectl "$KUBECTL" --helm "$HELM" "$@"

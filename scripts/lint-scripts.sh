@@ -1,10 +1,13 @@
 #!/usr/bin/env bash
 # Lints shell, Python and JavaScript files with ShellCheck, Ruff and ESLint, and type-checks Python outside tests/ with
-# mypy. Files in .config/unlinted-scripts.txt are left out. A linter is installed when the first file needs it.
+# mypy. Files in .config/unlinted-scripts.txt are left out. actionlint checks the workflows. A linter is installed when
+# the first file needs it.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 # shellcheck source=scripts/packages.sh
 . scripts/packages.sh
+# shellcheck source=scripts/conda.sh
+. scripts/conda.sh
 tools=${XDG_CACHE_HOME:-$HOME/.cache}/quorate/linters
 
 shell=() python=() typed=() javascript=()
@@ -24,7 +27,6 @@ done <<<"$files"
 
 need shellcheck command -v shellcheck
 [ "${#python[@]}" -eq 0 ] || need python3-venv python3 -c 'import ensurepip'
-[ "${#javascript[@]}" -eq 0 ] || need npm command -v npm
 install_missing lint
 
 shellcheck --external-sources "${shell[@]}"
@@ -38,16 +40,11 @@ if [ "${#python[@]}" -gt 0 ]; then
 fi
 
 if [ "${#javascript[@]}" -gt 0 ]; then
-    npm install --silent --prefix "$tools/node" eslint@9 @eslint/js@9 globals@16
-    # The console's files are concatenated and share their top-level names.
-    cat >"$tools/node/eslint.config.cjs" <<'CONFIG'
-module.exports = [
-  require("@eslint/js").configs.recommended,
-  { languageOptions: { globals: require("globals").browser } },
-  { files: ["crates/server/src/console/*.js"], rules: { "no-undef": "off", "no-unused-vars": ["error", { vars: "local" }] },
-    languageOptions: { sourceType: "script" } },
-];
-CONFIG
-    "$tools/node/node_modules/.bin/eslint" --config "$tools/node/eslint.config.cjs" "${javascript[@]}"
+    conda_prefix eslint=10.1.0
+    NODE_PATH=$PREFIX/lib/node_modules "$PREFIX/bin/node" "$PREFIX/lib/node_modules/eslint/bin/eslint.js" \
+        --config .config/eslint.cjs "${javascript[@]}"
 fi
+
+conda_programs actionlint=1.7.12
+"$PROGRAMS/actionlint" .github/workflows/*.yml
 echo "linted ${#shell[@]} shell, ${#python[@]} Python and ${#javascript[@]} JavaScript files"

@@ -15,6 +15,11 @@ cd "$(dirname "$0")/.."
 # shellcheck source=scripts/milvus-programs.sh
 . scripts/milvus-programs.sh
 
+# Milvus keeps its PID files in the first of these two that it can write.
+if [ -e /tmp/milvus ] && [ ! -w /tmp/milvus ] && [ ! -w /run/milvus ] && [ ! -w /run ]; then
+    fail "Milvus cannot write /tmp/milvus, which another user's Milvus has left; remove it with: sudo rm -r /tmp/milvus"
+fi
+
 # In the foreground, because stop() must never kill apt.
 (
     need python3-venv python3 -c 'import ensurepip'
@@ -43,6 +48,7 @@ stop() {
         done
     fi 2>/dev/null
     if [ "$1" = 1 ] && compgen -G "$directory/*.log" >/dev/null; then
+        find "$directory" -name milvus.log -exec tail --verbose --lines 5 {} + >&2
         echo "logs and data are kept in $directory" >&2
     else
         rm -rf "$directory"

@@ -1,16 +1,23 @@
 # The Quorate container image. Build it from the repository root:
 #   docker build -f cluster/compose/Dockerfile -t quorate --build-arg BUILD_COMMIT=$(git rev-parse --short HEAD) .
+# With `--build-arg ORIGIN=dist`, it takes the binary from the tar file of `make dist` instead of compiling it.
 # With `--target etcd`, it builds a replacement for etcd's image instead.
-FROM rust:1.95-bookworm AS build
-RUN apt-get update \
+ARG ORIGIN=source
+
+# These two only choose a base: Docker's legacy builder also runs the stages that are not used.
+FROM rust:1.95-bookworm AS source
+FROM debian:bookworm-slim AS dist
+
+FROM ${ORIGIN} AS build
+ARG ORIGIN
+RUN [ "$ORIGIN" = dist ] || { apt-get update \
     && apt-get install -y --no-install-recommends cmake g++ libclang-dev make \
-    && rm -rf /var/lib/apt/lists/*
+    && rm -rf /var/lib/apt/lists/*; }
 WORKDIR /source
 COPY . .
 # The commit that `quorate version` reports; the Git history is not copied.
 ARG BUILD_COMMIT
-RUN cargo build --release --locked -p quorate \
-    && install -D --strip target/release/quorate /out/quorate
+RUN cluster/compose/binary.sh "$ORIGIN" /out/quorate
 
 FROM debian:bookworm-slim AS runtime
 # CA certificates for connecting to object stores.
@@ -24,6 +31,14 @@ COPY --from=build /out/quorate /usr/bin/quorate
 # The paths of etcd's image. Health checks written for etcd run etcdctl.
 COPY --from=quay.io/coreos/etcd:v3.5.16 /usr/local/bin/etcdctl /usr/local/bin/etcdctl
 RUN ln -s /usr/bin/quorate /usr/local/bin/etcd
+ARG BUILD_COMMIT
+ARG SOURCE_URL
+LABEL org.opencontainers.image.title="Quorate" \
+    org.opencontainers.image.description="A Raft-replicated metadata service for Milvus and a replacement for etcd v3" \
+    org.opencontainers.image.version="0.2.0" \
+    org.opencontainers.image.revision="$BUILD_COMMIT" \
+    org.opencontainers.image.source="$SOURCE_URL" \
+    org.opencontainers.image.licenses="Apache-2.0"
 
 # Like etcd's image, this one has no entrypoint and runs as root, which owns the volumes of existing deployments.
 FROM runtime AS etcd

@@ -6,11 +6,10 @@
 # QUORATE_S3_ACCESS_KEY, QUORATE_S3_SECRET_KEY.
 name: quorate
 
+# Only `certs` builds it: parallel builds of one tag can fail.
 x-image: &image
   image: quorate
-  build:
-    context: ../..
-    dockerfile: cluster/compose/Dockerfile
+  pull_policy: never
 
 # S3 connection settings; empty when using the volume.
 x-s3: &s3
@@ -20,20 +19,24 @@ x-s3: &s3
   QUORATE_S3_SECRET_KEY: ${QUORATE_S3_SECRET_KEY:-}
   QUORATE_S3_ALLOW_HTTP: ${QUORATE_S3_ALLOW_HTTP:-false}
 
-# RBAC: maps certificate names to roles. See docs/security.md.
+# Also for `docker compose exec quorate-1 quorate …`.
+x-operator: &operator
+  QUORATE_ENDPOINTS: quorate-1:13333,quorate-2:13333,quorate-3:13333
+  QUORATE_TLS_CA: /etc/quorate/certs/ca.pem
+  QUORATE_TLS_CERT: /etc/quorate/certs/client-1.pem
+  QUORATE_TLS_KEY: /etc/quorate/certs/client-1-key.pem
+
 x-server: &server
-  <<: *s3
+  <<: [*s3, *operator]
   QUORATE_LISTEN_ETCD: 0.0.0.0:2379
+  QUORATE_CLUSTER_AUTOREPLACE: "true"
+  # RBAC: maps certificate names to roles. See docs/security.md.
   QUORATE_ACCESS_ENABLED: "true"
   QUORATE_ACCESS_CERTIFICATES: client-*=operator, writer*=writer, reader*=reader, datanode-*=node
 
 x-client: &client
-  <<: *s3
-  QUORATE_ENDPOINTS: quorate-1:13333,quorate-2:13333,quorate-3:13333
+  <<: [*s3, *operator]
   QUORATE_OBJECT_STORE: ${OBJECT_STORE:-/var/lib/quorate-objects}
-  QUORATE_TLS_CA: /etc/quorate/certs/ca.pem
-  QUORATE_TLS_CERT: /etc/quorate/certs/client-1.pem
-  QUORATE_TLS_KEY: /etc/quorate/certs/client-1-key.pem
 
 x-replica: &replica
   <<: *image
@@ -59,7 +62,10 @@ x-datanode: &datanode
 services:
   # Runs once to create the CA and all certificates.
   certs:
-    <<: *image
+    image: quorate
+    build:
+      context: ../..
+      dockerfile: cluster/compose/Dockerfile
     entrypoint: [/bin/sh, -c]
     command:
       - >-
@@ -131,16 +137,12 @@ services:
       - replica-3:/var/lib/quorate
       - objects:/var/lib/quorate-objects
 
-  # Forms the cluster; does nothing if it already exists.
+  # Forms the cluster, or makes these replicas its members.
   init:
     <<: *image
-    entrypoint: [/bin/sh, -c]
-    command:
-      - >-
-        until quorate status --serving >/dev/null 2>&1; do
-        quorate init --members quorate-1:13334=quorate-1:13333,quorate-2:13334=quorate-2:13333,quorate-3:13334=quorate-3:13333;
-        sleep 1; done
-    environment: *client
+    command: member apply --members quorate-1:13334=quorate-1:13333,quorate-2:13334=quorate-2:13333,quorate-3:13334=quorate-3:13333
+    restart: on-failure
+    environment: *operator
     volumes:
       - certs:/etc/quorate/certs:ro
     depends_on: [quorate-1, quorate-2, quorate-3]

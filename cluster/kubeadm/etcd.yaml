@@ -56,11 +56,12 @@ spec:
         capabilities: {drop: [ALL]}
         seccompProfile: {type: RuntimeDefault}
       volumeMounts:
-        - {name: data, mountPath: /var/lib/quorate}
+        - {name: etcd-data, mountPath: /var/lib/quorate}
         - {name: certs, mountPath: /certs, readOnly: true}
   volumes:
-    # Not /var/lib/etcd, so that etcd's data stays there for an import or a rollback.
-    - name: data
+    # Not /var/lib/etcd, so that etcd's data stays there for an import or a rollback. `kubeadm reset` empties the
+    # volume of this name.
+    - name: etcd-data
       hostPath: {path: /var/lib/quorate-etcd, type: DirectoryOrCreate}
     - name: certs
       hostPath: {path: /etc/kubernetes/pki/etcd, type: Directory}

@@ -1,10 +1,9 @@
 # The services that the compose files in store/ and datacoord/ extend. It does not run by itself.
 services:
+  # One service of each file builds the image: parallel builds of one tag can fail.
   quorate:
     image: quorate
-    build:
-      context: ../..
-      dockerfile: cluster/compose/Dockerfile
+    pull_policy: never
 
   replica:
     extends: quorate

@@ -10,7 +10,7 @@ mod rig;
 
 pub use disk::SETTINGS as DISK_SETTINGS;
 pub use plan::{Aim, Fault, View, plan};
-pub use rig::{Rig, Violation};
+pub use rig::{Rig, Violation, WIPE_VARIABLES};
 
 /// What a fault breaks. Faults of different areas can be combined.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -21,7 +21,7 @@ pub enum Area {
     Network,
     /// Data nodes and the object store.
     Rows,
-    /// The list of members, through etcd's API.
+    /// The list of members.
     Members,
 }
 
@@ -139,6 +139,8 @@ kinds! {
     EtcdVoter "etcd-voter" Members,
     /// MemberAdd of a learner, MemberPromote, MemberUpdate with a restart on another peer port, and MemberRemove.
     EtcdLearner "etcd-learner" Members,
+    /// A replica restarts with an empty data directory, and must be replaced automatically under a new ID.
+    Wipe "wipe" Members,
 }
 
 impl Kind {
@@ -148,6 +150,8 @@ impl Kind {
             // There is one spare host.
             one.takes_leader() && other.needs_leader()
                 || one.area() == Area::Members && other == Kind::Member
+                // The other faults of replicas watch a process, or a disk, that a wipe replaces.
+                || one == Kind::Wipe && other.area() == Area::Replicas && !matches!(other, Kind::Kill | Kind::KillAll)
         };
         let excludes = |one: Kind| one.has_requirements() && one != Kind::Latency;
         self == other
@@ -212,6 +216,7 @@ impl Kind {
                 | Kind::Takeover
                 | Kind::NewAddress
                 | Kind::DnsOutage
+                | Kind::Wipe
         )
     }
 }

@@ -26,7 +26,7 @@ use crate::fault::clock;
 use crate::history::History;
 use crate::interrupted;
 use crate::lab::{ProgramArgs, Programs, planted_bug, scratch};
-use crate::nemesis::{Aim, Area, DISK_SETTINGS, Kind, Rig};
+use crate::nemesis::{Aim, Area, DISK_SETTINGS, Kind, Rig, WIPE_VARIABLES};
 use crate::net::{self, Network, Resolver};
 use crate::rows::{self, Rows};
 use crate::stall::Stall;
@@ -266,6 +266,9 @@ async fn set_up(
     setup.clocks = Some(clock::library().context("libfaketime is missing; install it")?);
     setup.variables = store.variables().to_vec();
     setup.variables.extend(planted_bug());
+    setup
+        .variables
+        .extend(WIPE_VARIABLES.map(|(name, value)| (name.to_owned(), value.to_owned())));
     setup.logs = Some(logs.to_owned());
     let mut first = programs.clone();
     if let Some(other) = &args.other {

@@ -14,27 +14,46 @@ PROBES = ("startupProbe", "livenessProbe", "readinessProbe")
 S3_SECRET = {"quorate-s3": {"accessKey": b"minioadmin", "secretKey": b"minioadmin"}}
 
 
-def read(directory, *overrides):
-    command = ["helm", "template", "quorate", CHART, "--values", f"{directory}/quorate-values.yaml"]
-    command += [f"--set={override}" for override in overrides]
-    objects = [each for each in yaml.safe_load_all(subprocess.run(command, check=True, stdout=subprocess.PIPE).stdout) if each]
-    secrets = dict(S3_SECRET)
+def render(chart, *options):
+    command = ["helm", "template", "quorate", chart, *options]
+    return [each for each in yaml.safe_load_all(subprocess.run(command, check=True, stdout=subprocess.PIPE).stdout) if each]
+
+
+def stored_data(objects):
+    """The contents of Secrets and ConfigMaps, by their names."""
+    data = dict(S3_SECRET)
     for each in objects:
-        if each["kind"] == "Secret":
-            secrets[each["metadata"]["name"]] = {key: base64.b64decode(value) for key, value in each["data"].items()}
+        if decode := {"Secret": base64.b64decode, "ConfigMap": str.encode}.get(each["kind"]):
+            data[each["metadata"]["name"]] = {key: decode(value) for key, value in each["data"].items()}
+    return data
+
+
+def hooks(manifest):
+    return [name for name in manifest["metadata"].get("annotations", {}).get("helm.sh/hook", "").split(",") if name]
+
+
+def stateful_pod(manifest, number, data):
+    name, spec = f"{manifest['metadata']['name']}-{number}", manifest["spec"]
+    own = pod(name, spec["template"]["spec"], data)
+    own.aliases.append(f"{name}.{spec['serviceName']}")
+    own.restarts = True
+    return own
+
+
+def read(directory, *overrides):
+    objects = render(CHART, f"--values={directory}/quorate-values.yaml", *(f"--set={override}" for override in overrides))
+    secrets = stored_data(objects)
     pods = []
     for each in objects:
         name, spec = each["metadata"]["name"], each.get("spec")
-        if each["kind"] == "Job":
+        if each["kind"] == "Job" and not hooks(each):
             pods.append(pod(name, spec["template"]["spec"], secrets))
         elif each["kind"] == "DaemonSet":
             # With one node, its Service has this one pod.
             pods.append(pod(name, spec["template"]["spec"], secrets))
             pods[-1].aliases.append(f"{name}.default")
         elif each["kind"] == "StatefulSet":
-            for number in range(spec["replicas"]):
-                pods.append(pod(f"{name}-{number}", spec["template"]["spec"], secrets))
-                pods[-1].aliases.append(f"{name}-{number}.{spec['serviceName']}")
+            pods += [stateful_pod(each, number, secrets) for number in range(spec["replicas"])]
     return pods + milvus_and_minio(f"{directory}/milvus-values.yaml", [each.name for each in pods])
 
 
@@ -43,8 +62,8 @@ def pod(name, spec, secrets):
     variables = {}
     for variable in container["env"]:
         source = variable.get("valueFrom", {})
-        if "secretKeyRef" in source:
-            value = secrets[source["secretKeyRef"]["name"]][source["secretKeyRef"]["key"]].decode()
+        if reference := source.get("secretKeyRef") or source.get("configMapKeyRef"):
+            value = secrets[reference["name"]][reference["key"]].decode()
         elif source:
             value = {"metadata.name": name}[source["fieldRef"]["fieldPath"]]
         else:

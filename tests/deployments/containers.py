@@ -55,12 +55,12 @@ class Spec:
     grace_period: int = 10
 
 
-def until(what, condition):
+def until(what, condition, every=0.5):
     deadline = time.monotonic() + PATIENCE
     while not (result := condition()):
         if time.monotonic() > deadline:
             raise TimeoutError(f"waited {PATIENCE} s for {what}")
-        time.sleep(0.5)
+        time.sleep(every)
     return result
 
 

@@ -37,7 +37,7 @@ class Image:
 
 
 def tools(*names):
-    return {f"/usr/bin/{name}": shutil.which(name) for name in ("sh", "env", "sleep", "mkdir", "setpriv", *names)}
+    return {f"/usr/bin/{name}": shutil.which(name) for name in ("sh", "env", "sleep", "mkdir", "grep", "setpriv", *names)}
 
 
 def libraries(program):

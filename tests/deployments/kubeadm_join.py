@@ -14,7 +14,7 @@ from pathlib import Path
 import network
 import outcome
 import yaml
-from kubeadm_local import IMAGE, TIMEOUT, eventually, output
+from kubeadm_local import IMAGE, MANIFEST, TIMEOUT, eventually, output
 from polling import until
 from processes import Process
 
@@ -116,6 +116,18 @@ def join(node):
     node.create_mirror_pod()
 
 
+def reset(node):
+    """Without a cluster to ask, kubeadm finds the data directory in the manifest. This uses ours."""
+    data = node.directory / "data" / node.name
+    node.etcd.stop()
+    assert (data / "identity.json").exists()
+    (MANIFESTS / "etcd.yaml").write_text(MANIFEST.read_text().replace("/var/lib/quorate-etcd", str(data)))
+    node.configure({"kind": "ResetConfiguration", "criSocket": node.registration["nodeRegistration"]["criSocket"]})
+    node.kubeadm("reset", "phase", "remove-etcd-member", f"--kubeconfig={node.directory}/none")
+    left = [path.name for path in data.iterdir()]
+    assert not left, f"kubeadm reset leaves {left}"
+
+
 def test(options, directory):
     network.create()
     hide_etc(directory)
@@ -137,7 +149,9 @@ def test(options, directory):
         first.etcd.kill()
         eventually(second.etcd, lambda: second.etcdctl("put", "without", first.name))
         assert third.etcdctl("get", "--keys-only", "/registry/namespaces/before").strip(), "etcd's data is lost"
+        reset(third)
     print(f"Quorate takes over from etcd; kubeadm {options.release} adds two members, which continue without the first", flush=True)
+    print("kubeadm reset empties the data directory of cluster/kubeadm/etcd.yaml", flush=True)
     return True
 
 

@@ -1,6 +1,10 @@
-"""Runs each deployment of cluster/milvus: inserts rows, kills and disconnects replicas, inserts more and counts them."""
+"""Runs each deployment of cluster/milvus: inserts rows, kills and disconnects replicas, inserts more and counts them.
+
+The cases of membership.py run without Milvus.
+"""
 import argparse
 import contextlib
+import functools
 import json
 import logging
 import os
@@ -16,6 +20,7 @@ import chart
 import compose
 import containers
 import images
+import membership
 import outcome
 import polling
 from containers import PATIENCE, until
@@ -27,8 +32,6 @@ ROWS = 1000
 SESSION_TTL, GAP = 30, 3
 CHART_SIDECAR = "quorate-sidecar.default:13335"
 CERTS = "/etc/quorate/certs"
-# The options with which the chart's notes run `quorate status`.
-CHART_OPERATOR = [f"--tls-ca={CERTS}/ca.pem", f"--tls-cert={CERTS}/client.pem", f"--tls-key={CERTS}/client-key.pem"]
 
 
 @dataclass
@@ -46,8 +49,8 @@ CASES = {
     "compose-single": Case(lambda: compose.read(f"{STORE}/compose-single.yaml")),
     "compose-store": Case(lambda: compose.read(f"{STORE}/compose.yaml")),
     "compose-datacoord": Case(lambda: compose.read(f"{DATACOORD}/compose.yaml"), has_roles=True, datacoord="sidecar:13335"),
-    "chart-store": Case(lambda: chart.read(STORE), CHART_OPERATOR, has_roles=True),
-    "chart-datacoord": Case(lambda: chart.read(DATACOORD), CHART_OPERATOR, has_roles=True, datacoord=CHART_SIDECAR),
+    "chart-store": Case(lambda: chart.read(STORE), has_roles=True),
+    "chart-datacoord": Case(lambda: chart.read(DATACOORD), has_roles=True, datacoord=CHART_SIDECAR),
     "chart-without-tls": Case(
         lambda: chart.read(DATACOORD, "tls.clients=false", "etcd.insecure=false", "milvus.dataCoordPort=0"), datacoord=CHART_SIDECAR
     ),
@@ -219,11 +222,13 @@ def main():
     parser = argparse.ArgumentParser(description=__doc__)
     for program in ("quorate", "etcdctl", "minio", "milvus"):
         parser.add_argument(f"--{program}", required=True)
-    parser.add_argument("--only", default=",".join(CASES), help="cases, separated by commas (default: %(default)s)")
+    parser.add_argument("--other", help="the quorate binary of commit 96d6b830, with which chart-upgrade begins")
+    known = [*membership.CASES, *CASES]
+    parser.add_argument("--only", default=",".join(known), help="cases, separated by commas (default: %(default)s)")
     options = parser.parse_args()
     names = options.only.split(",")
-    if unknown := set(names) - set(CASES):
-        parser.error(f"unknown cases {', '.join(sorted(unknown))}; choose from {', '.join(CASES)}")
+    if unknown := set(names) - set(known):
+        parser.error(f"unknown cases {', '.join(sorted(unknown))}; choose from {', '.join(known)}")
     # pymilvus logs every retry.
     logging.disable(logging.CRITICAL)
     # No proxy is reachable from the bridge.
@@ -233,11 +238,12 @@ def main():
     os.umask(0o022)
 
     def passes(directory):
-        print("Every case runs standalone Milvus 2.3.5, also where the deployment names 2.6 or a Milvus cluster.", flush=True)
+        print("Milvus is always standalone 2.3.5, also where the deployment names 2.6 or a Milvus cluster.", flush=True)
         containers.create_bridge()
         for name in names:
             os.mkdir(os.path.join(directory, name))
-            run(name, options, os.path.join(directory, name))
+            case = membership.CASES.get(name, functools.partial(run, name))
+            case(options, os.path.join(directory, name))
         return True
 
     outcome.run("deployments", passes)

@@ -14,6 +14,7 @@ from contextlib import ExitStack
 
 import network
 from faults import FAULTS, measure
+from helm_chart import install_chart
 from keyspace import inspect_keys
 from kubeadm import objections
 from kubeadm_local import run_local
@@ -24,7 +25,7 @@ from steps import session
 from stores import Etcd, Quorate
 from system import AtWork, System
 
-PARTS = ["steps", "kubeadm", "kubeadm-local", "move", "lost-disks", "keys", "faults"]
+PARTS = ["steps", "kubeadm", "kubeadm-local", "move", "lost-disks", "keys", "chart", "faults"]
 
 
 def compare_steps(quorate, etcd, options):
@@ -120,7 +121,10 @@ def run_parts(options, folder):
     if "keys" in options.only:
         print("finding the largest resource type and the busiest writer", flush=True)
         yield from inspect_keys(options, folder)
-    if set(options.only) <= {"kubeadm-local", "move", "lost-disks", "keys"}:
+    if "chart" in options.only:
+        print("installing the Helm chart", flush=True)
+        yield from install_chart(options, folder)
+    if set(options.only) <= {"kubeadm-local", "move", "lost-disks", "keys", "chart"}:
         return
     with ExitStack() as running:
         print("starting a Kubernetes on Quorate, and one on etcd", flush=True)
@@ -147,6 +151,7 @@ def main():
     parser.add_argument("--programs", required=True, help="folder with kube-apiserver, kubeadm and others")
     parser.add_argument("--release", required=True, help="their release, such as 1.34.3")
     parser.add_argument("--kubectl", required=True)
+    parser.add_argument("--helm", required=True)
     parser.add_argument("--quorate", required=True)
     parser.add_argument("--etcd", required=True)
     parser.add_argument("--rounds", type=int, default=5, help="how often each fault is made in both")

@@ -41,6 +41,7 @@ mod stale;
 mod thread;
 pub mod trap;
 pub mod upgrade;
+mod wipe;
 pub mod workload;
 pub mod world;
 pub mod writer;
@@ -73,8 +74,8 @@ use writer::Writer;
 pub enum Sabotage {
     /// A power loss takes synced data, too.
     ForgetSynced,
-    /// A restarted leader goes on in its old term, whatever its log lost (openraft's default).
-    RestoreLeader,
+    /// A replica that has lost its disk keeps its ID.
+    KeptId,
     /// Data nodes' time ticks do not count the rows they hold.
     UncountedRows,
 }
@@ -219,26 +220,9 @@ where
     F: FnOnce(Arc<Cluster>) -> Fut + Send + 'static,
     Fut: Future<Output = ()>,
 {
-    script_with(None, seed, replicas, story)
-}
-
-/// The same, perhaps with a planted bug. Then it ends at the first violation.
-///
-/// # Errors
-/// The story panicked or did not end.
-pub fn script_with<F, Fut>(
-    sabotage: Option<Sabotage>,
-    seed: u64,
-    replicas: u64,
-    story: F,
-) -> Result<Vec<String>, String>
-where
-    F: FnOnce(Arc<Cluster>) -> Fut + Send + 'static,
-    Fut: Future<Output = ()>,
-{
     on_a_thread(seed, move || async move {
         let world = Arc::new(World::new(seed, trace_is_wanted()));
-        let cluster = cluster(&world, replicas, sabotage, None, false);
+        let cluster = cluster(&world, replicas, None, None, false);
         for id in cluster.ids() {
             if let Err(problem) = cluster.start(id).await {
                 world.violation(problem);
@@ -252,15 +236,8 @@ where
         }
         let stop = CancellationToken::new();
         let watching = tokio::spawn(observer::watch(cluster.clone(), stop.clone()));
-        let played = async {
-            story(cluster.clone()).await;
-            final_check::replicas_are_equal(&cluster).await;
-        };
-        tokio::select! {
-            biased;
-            () = played => {}
-            () = world.until_violated(), if sabotage.is_some() => {}
-        }
+        story(cluster.clone()).await;
+        final_check::replicas_are_equal(&cluster).await;
         stop.cancel();
         let _ = watching.await;
         cluster.end();

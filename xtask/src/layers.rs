@@ -91,6 +91,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
         &[
             "quorate-leadership",
             "quorate-meta",
+            "quorate-planted",
             "quorate-raft-store",
             "quorate-replica",
             "quorate-rpc",

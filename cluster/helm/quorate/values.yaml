@@ -1,5 +1,5 @@
 # Chart values. Two things must be configured before the first install: an object store
-# (dataNodes.objectStore or dataNodes.volume) and certificates (tls). docs/install.md shows both.
+# (dataNodes.objectStore or dataNodes.volume) and certificates (tls). docs/helm.md shows both.
 image:
   repository: quorate
   tag: "0.2.0"
@@ -8,8 +8,14 @@ image:
   pullSecrets: []
 
 replicas:
-  # The initial number of replicas; must be odd. Use `quorate member` to change the membership later.
+  # The number of members, best odd. `helm upgrade` adds or removes members to match it; 0 only stops the pods.
   count: 3
+  # A pod that has lost its volume, or whose member was removed, joins again as a new member (docs/membership.md).
+  autoReplace: true
+  # After a lost quorum: the pod that still has its data, and the ID of the lost cluster (docs/helm.md).
+  recover:
+    pod: ""
+    clusterId: ""
   storage:
     size: 20Gi
     className: ""
@@ -20,6 +26,19 @@ replicas:
   # Any setting from docs/config.md, as an environment variable, for example
   # QUORATE_RAFT_HEARTBEAT: 50ms
   settings: {}
+  # Without a labelSelector, a constraint counts the replicas of this release.
+  topologySpreadConstraints:
+    - maxSkew: 1
+      topologyKey: topology.kubernetes.io/zone
+      whenUnsatisfiable: ScheduleAnyway
+  # More environment variables, volumes and mounts, in Kubernetes's format.
+  extraEnv: []
+  extraVolumes: []
+  extraVolumeMounts: []
+  podAnnotations: {}
+  nodeSelector: {}
+  tolerations: []
+  priorityClassName: ""
 
 tls:
   # Secret with ca.pem, <pod>.pem and <pod>-key.pem of every replica, client.pem and client-key.pem, datanode.pem
@@ -75,6 +94,9 @@ backup:
   target: ""
   # Secret with backup.key, from `quorate snapshot keygen`. Empty leaves backups unencrypted.
   keySecretName: ""
+  # The interval between snapshots, such as 1h, and how many to keep. Empty: the defaults.
+  schedule: ""
+  keep: ""
 
 dataNodes:
   # Set to 0 when Milvus runs its own data nodes.
@@ -92,3 +114,32 @@ dataNodes:
     requests:
       cpu: "1"
       memory: 2Gi
+  # More environment variables, volumes and mounts, in Kubernetes's format.
+  extraEnv: []
+  extraVolumes: []
+  extraVolumeMounts: []
+  podAnnotations: {}
+  nodeSelector: {}
+  tolerations: []
+  priorityClassName: ""
+
+# For the Prometheus Operator. `labels` are those by which it selects these objects.
+monitoring:
+  serviceMonitor:
+    enabled: false
+    interval: 15s
+    labels: {}
+  # The alerts cover every release that one Prometheus scrapes, so enable them in only one.
+  prometheusRule:
+    enabled: false
+    labels: {}
+
+# Only replicas can reach the peer port, and only the pods of this release and the `from` entries below the other ports.
+networkPolicy:
+  enabled: false
+  # The client, etcd and DataCoord ports, of the sidecars and data nodes too. Default: the pods of this namespace.
+  clients:
+    - podSelector: {}
+  # The health and metrics ports. Default: all pods.
+  metrics:
+    - namespaceSelector: {}

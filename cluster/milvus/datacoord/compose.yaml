@@ -4,6 +4,7 @@ name: milvus-quorate-datacoord
 x-settings: &settings
   QUORATE_DATADIR: /var/lib/quorate
   QUORATE_CLUSTER_INITIAL: quorate-1:13334,quorate-2:13334,quorate-3:13334
+  QUORATE_CLUSTER_AUTOREPLACE: "true"
   QUORATE_MILVUS_ROOTPATH: by-dev
   QUORATE_MILVUS_DATACOORDADDRESS: sidecar:13335
   QUORATE_OBJECTSTORE_URL: s3://milvus/files
@@ -34,6 +35,8 @@ services:
   # Creates the CA and all certificates on the first start.
   certs:
     extends: {file: ../services.yaml, service: quorate}
+    build: {context: ../../.., dockerfile: cluster/compose/Dockerfile}
+    pull_policy: missing
     entrypoint: [/bin/sh, -c]
     command:
       - >-

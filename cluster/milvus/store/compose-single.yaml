@@ -4,6 +4,8 @@ name: milvus-quorate-single
 services:
   quorate-1:
     extends: {file: ../services.yaml, service: replica}
+    build: {context: ../../.., dockerfile: cluster/compose/Dockerfile}
+    pull_policy: missing
     command: etcd --data-dir /var/lib/quorate --listen-client-urls http://0.0.0.0:2379 --advertise-client-urls http://quorate-1:2379
     environment:
       # For `docker compose exec quorate-1 quorate …`.

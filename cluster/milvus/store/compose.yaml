@@ -6,12 +6,15 @@ x-settings: &settings
   ETCD_LISTEN_CLIENT_URLS: http://0.0.0.0:2379
   ETCD_LISTEN_PEER_URLS: http://0.0.0.0:2380
   ETCD_INITIAL_CLUSTER: quorate-1=http://quorate-1:2380,quorate-2=http://quorate-2:2380,quorate-3=http://quorate-3:2380
+  QUORATE_CLUSTER_AUTOREPLACE: "true"
   # For `docker compose exec quorate-1 quorate …`.
   QUORATE_ENDPOINTS: quorate-1:2379,quorate-2:2379,quorate-3:2379
 
 services:
   quorate-1:
     extends: {file: ../services.yaml, service: replica}
+    build: {context: ../../.., dockerfile: cluster/compose/Dockerfile}
+    pull_policy: missing
     command: etcd --name quorate-1 --advertise-client-urls http://quorate-1:2379
     environment: *settings
     ports: ["127.0.0.1:2379:2379"]

@@ -86,6 +86,8 @@ alarms! {
     AddressChanged = "address-changed", Replica;
     /// This replica cannot send requests to the leader, or a member's address or certificate is wrong.
     PeerUnreachable = "peer-unreachable", Replica;
+    /// A member has lost its data, and is not replaced automatically.
+    ReplacementStopped = "replacement-stopped", Cluster;
     /// The round trip to a voter is too long for the election timeout.
     NetworkSlow = "network-slow", Replica;
     /// The reloaded settings are invalid.

@@ -1,5 +1,6 @@
-//! Cluster administration: access tokens, the audit trail, events, annotations, clock commands, consistency checks and
-//! alarms. [`Admin`] has the request handlers. Nothing here knows about segments or etcd keys.
+//! Cluster administration: access tokens, the audit trail, events, annotations, clock commands, consistency checks,
+//! alarms and the replacement of members. [`Admin`] has the request handlers.
+//! Nothing here knows about segments or etcd keys.
 
 mod admin;
 pub mod alarm;
@@ -9,6 +10,7 @@ mod checks;
 mod clock;
 mod events;
 mod members;
+pub mod replacement;
 mod running_out;
 mod subsystem;
 mod tokens;

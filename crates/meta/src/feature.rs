@@ -5,8 +5,7 @@
 //! member supports it. The level never decreases.
 //!
 //! The changes of a release normally share one level, and nothing is added to a level after its release. Levels 5, 6
-//! and 7 are the exception: all three belong to the release after 0.1.0. Builds at levels 5 and 6 have written data
-//! that must stay readable, so only level 7 still takes changes (ADR 14).
+//! and 7 are the exception: all three belong to the release after 0.1.0. All three are frozen (ADR 14).
 //!
 //! ```
 //! # let state = quorate_meta::State::new();
@@ -121,6 +120,9 @@ pub const ETCD_SEEDED_HASH: u32 = 6;
 
 /// Level 7: the members' names and etcd URLs are in the state.
 pub const MEMBER_ATTRIBUTES: u32 = 7;
+
+/// Level 7: the leader can replace a member that has lost its data directory.
+pub const REPLACEMENTS: u32 = 7;
 
 /// Level 7: followers forward requests to the leader's peer port, and client ports reject forwarded requests.
 pub const PEER_FORWARDING: u32 = 7;

@@ -218,7 +218,7 @@ impl Command {
                 | Self::Console(_)
                 | Self::Debug(_)
                 | Self::Inspect(_)
-                | Self::Member(cmd::member::Command::Add(_))
+                | Self::Member(cmd::member::Command::Add(_) | cmd::member::Command::Apply(_))
                 | Self::Flush(cmd::flush::Args { wait: true, .. })
                 | Self::Compact(cmd::compact::Args { wait: true, .. })
                 | Self::Nodes(cmd::nodes::Command::Drain(cmd::nodes::drain::Args {

@@ -17,6 +17,9 @@ use crate::contact::{Need, Target};
 use crate::error::CliError;
 use crate::user::{PASSWORD, User};
 
+/// The endpoint of a command that is given none.
+pub(crate) const DEFAULT_ENDPOINT: &str = "127.0.0.1:13333";
+
 /// Options every command takes.
 #[derive(Debug, clap::Args)]
 pub struct Global {
@@ -26,7 +29,7 @@ pub struct Global {
         alias = "endpoint",
         global = true,
         env = "QUORATE_ENDPOINTS",
-        default_value = "127.0.0.1:13333",
+        default_value = DEFAULT_ENDPOINT,
         value_delimiter = ',',
         value_name = "HOST:PORT,…"
     )]

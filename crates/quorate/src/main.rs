@@ -7,5 +7,6 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> std::process::ExitCode {
     // Read here and not in the library, so that a commit compiles this file alone again.
-    quorate::main(option_env!("BUILD_COMMIT"))
+    let given = option_env!("BUILD_COMMIT").filter(|commit| !commit.is_empty());
+    quorate::main(given.or(option_env!("CHECKOUT_COMMIT")))
 }

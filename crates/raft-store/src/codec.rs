@@ -282,17 +282,26 @@ pub fn encode_vote_request(request: &VoteRequest<TypeConfig>) -> Bytes {
     bytes_of(&proto::VoteRequest {
         vote: Some(put_vote(&request.vote)),
         last_log_id: put_opt_id(&request.last_log_id),
-        leadership_transfer: request.leadership_transfer,
+        leadership_transfer: request.leadership_transfer_from.is_some(),
+        transfer_from: request.leadership_transfer_from.as_ref().map(put_vote),
     })
 }
 
 /// Decodes a candidate's request.
 pub fn decode_vote_request(bytes: &[u8]) -> Result<VoteRequest<TypeConfig>> {
     let request = proto::VoteRequest::decode(bytes)?;
+    let vote = get_vote(request.vote)?;
+    let leadership_transfer_from = match request.transfer_from {
+        Some(from) => Some(get_vote(Some(from))?),
+        // Earlier releases do not name the leader. Node 0 stands for it.
+        None => request
+            .leadership_transfer
+            .then(|| Vote::new_committed(vote.leader_id.term.saturating_sub(1), MemberId(0))),
+    };
     Ok(VoteRequest {
-        vote: get_vote(request.vote)?,
+        vote,
         last_log_id: get_opt_id(request.last_log_id),
-        leadership_transfer: request.leadership_transfer,
+        leadership_transfer_from,
     })
 }
 

@@ -215,6 +215,13 @@ impl DataDir {
             .clone()
     }
 
+    /// Reads the identity again, after the caller has moved the member's files away.
+    pub fn reload(&self) -> Result<(), DataDirError> {
+        let mut held = self.identity.lock().unwrap_or_else(PoisonError::into_inner);
+        *held = read_identity(&self.path)?;
+        Ok(())
+    }
+
     /// Gives the folder its identity, once.
     pub fn init(&self, identity: DataDirIdentity) -> Result<(), DataDirError> {
         let mut held = self.identity.lock().unwrap_or_else(PoisonError::into_inner);

@@ -105,7 +105,7 @@ pub type Vote = alias::VoteOf<TypeConfig>;
 /// A log entry.
 pub type Entry = alias::EntryOf<TypeConfig>;
 /// What an entry holds: nothing, a payload or a membership.
-pub type EntryPayload = openraft::EntryPayload<Payload, MemberId, Member>;
+pub type EntryPayload = openraft::EntryPayload<Payload, Membership>;
 /// Voters and learners.
 pub type Membership = openraft::Membership<MemberId, Member>;
 /// A membership and the entry that set it.

@@ -18,6 +18,7 @@ use arc_swap::ArcSwapOption;
 use bytes::Bytes;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::error::{ClientWriteError, Fatal, ForwardToLeader, LinearizableReadError, RaftError};
+use openraft::metrics::WaitError;
 use openraft::raft::linearizable_read::LinearizerOption;
 use openraft::vote::RaftLeaderId;
 use openraft::{RaftMetrics, ServerState};
@@ -251,7 +252,7 @@ impl Consensus {
             "the first acknowledgement of the term",
         ));
         let waited = self.with_quorum(timeout, writable).await;
-        let waited = waited.and_then(|waited| waited.map_err(|error| error.to_string()));
+        let waited = waited.and_then(|waited| waited.map_err(wait_failure));
         waited.map(drop).map_err(ConsensusError::NotReady)
     }
 
@@ -308,7 +309,9 @@ impl Consensus {
                     RaftError::APIError(LinearizableReadError::ForwardToLeader(forward)) => {
                         self.not_leader(&forward)
                     }
-                    RaftError::APIError(error) => ConsensusError::NotReady(error.to_string()),
+                    RaftError::APIError(_) => {
+                        ConsensusError::NotReady("no quorum has confirmed its leadership".into())
+                    }
                     RaftError::Fatal(fatal) => ConsensusError::NotReady(stopped(&fatal)),
                 })?;
             self.confirmed(term, mark).await?;
@@ -378,4 +381,12 @@ impl Consensus {
 
 fn stopped(fatal: &Fatal<TypeConfig>) -> String {
     format!("this replica has stopped: {fatal}")
+}
+
+/// openraft's own text lists all its metrics.
+fn wait_failure(error: WaitError) -> String {
+    match error {
+        WaitError::Timeout(limit, _) => format!("no quorum responded within {limit:?}"),
+        WaitError::ShuttingDown => "this replica has stopped".to_owned(),
+    }
 }

@@ -127,12 +127,11 @@ pub(crate) fn openraft(cluster_id: &str, raft: &RaftConfig) -> Config {
     Config {
         cluster_name: cluster_id.to_owned(),
         enable_tick: false,
+        enable_elect: false,
         heartbeat_interval: RPC_TIMEOUT_MS / 2,
         election_timeout_min: RPC_TIMEOUT_MS,
         election_timeout_max: FOREVER_MS,
-        // A restarted leader must be elected again. Followers can commit an entry without the leader's own
-        // fsync, so after a power loss its log may lack entries that they hold. In its old term it would
-        // write others in their place.
+        // A restarted leader campaigns like any other member, after a pre-vote.
         enable_leader_restore: Some(false),
         snapshot_policy: SnapshotPolicy::LogsSinceLast(raft.snapshot_entries),
         max_in_snapshot_log_to_keep: raft.keep_entries,
@@ -140,7 +139,7 @@ pub(crate) fn openraft(cluster_id: &str, raft: &RaftConfig) -> Config {
         purge_batch_size: 256,
         max_payload_entries: 256,
         install_snapshot_timeout: 600_000,
-        backoff: "50ms 100ms 200ms ...500ms".to_owned(),
+        backoff: Some("50ms 100ms 200ms ...500ms".to_owned()),
         ..Config::default()
     }
 }

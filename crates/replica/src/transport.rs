@@ -19,8 +19,8 @@ use openraft::network::{
     Backoff, NetBackoff, NetSnapshot, NetStreamAppend, NetTransferLeader, NetVote, RPCOption,
 };
 use openraft::raft::{
-    AppendEntriesRequest, SnapshotResponse, StreamAppendError, StreamAppendResult,
-    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendResult, SnapshotResponse, StreamAppendError, TransferLeaderRequest,
+    TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::vote::RaftLeaderId;
 use openraft::{OptionalSend, RaftNetworkFactory};
@@ -399,10 +399,7 @@ impl NetStreamAppend<TypeConfig> for RaftConnection {
         &'s mut self,
         input: S,
         option: RPCOption,
-    ) -> futures::future::BoxFuture<
-        's,
-        RpcResult<BoxStream<'s, RpcResult<StreamAppendResult<TypeConfig>>>>,
-    >
+    ) -> futures::future::BoxFuture<'s, RpcResult<BoxStream<'s, RpcResult<AppendResult<TypeConfig>>>>>
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
     {
@@ -465,7 +462,7 @@ impl NetStreamAppend<TypeConfig> for RaftConnection {
                 if let (Ok(_) | Err(StreamAppendError::Conflict(_)), Some(sent)) = (&answer, sent) {
                     acks.record_answered(target, sent);
                 }
-                Ok(answer)
+                Ok(answer.map_err(Into::into))
             });
             // End with an error: after a normal end openraft would send the same requests again.
             let ended = futures::stream::once(async move {
@@ -630,7 +627,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn an_answer_confirms_no_later_request_that_ends_at_the_same_entry() {
-        let here: StreamAppendResult<TypeConfig> = Ok(Some(log_id(1, 10)));
+        let here = Ok(Some(log_id(1, 10)));
         let moved_on = Err(StreamAppendError::HigherVote(Vote::new(2, MemberId(2))));
         let answers =
             [here.clone(), here, moved_on].map(|answer| codec::encode_stream_append(&answer));

@@ -415,6 +415,20 @@ pub async fn join(
     Ok(())
 }
 
+/// Asks the replica at a peer address whether the sender is still a member.
+pub async fn standing(
+    address: &str,
+    request: StandingRequest,
+    options: &ChannelOptions,
+    timeout: Duration,
+) -> Result<StandingResponse, Status> {
+    let mut client = once(address, options)?;
+    let request = with_timeout(request, timeout);
+    Ok(in_time(timeout, client.standing(request))
+        .await?
+        .into_inner())
+}
+
 fn once(address: &str, options: &ChannelOptions) -> Result<PeerClient<Channel>, Status> {
     let channel = channel::connect_lazy(address, options);
     let channel = channel.map_err(|error| Status::invalid_argument(error.to_string()))?;

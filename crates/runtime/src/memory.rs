@@ -11,7 +11,7 @@ fn bytes_in(file: &str, field: &str) -> Option<u64> {
 }
 
 /// The container's limit, in either version of cgroups.
-fn limit_bytes() -> Option<u64> {
+pub fn limit_bytes() -> Option<u64> {
     let files = ["memory.max", "memory/memory.limit_in_bytes"];
     let read = |file| read_to_string(format!("/sys/fs/cgroup/{file}")).ok();
     files

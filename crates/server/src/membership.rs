@@ -9,6 +9,7 @@ pub(crate) mod existing_backup;
 pub mod hand_back;
 pub mod recovery;
 pub(crate) mod removal;
+pub(crate) mod replacement;
 pub mod takeover;
 
 use std::sync::Arc;

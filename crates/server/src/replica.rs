@@ -11,6 +11,7 @@ pub(crate) mod lost_entries;
 pub(crate) mod markers;
 pub(crate) mod reads;
 pub(crate) mod reload;
+mod removed_files;
 pub(crate) mod resolved_peers;
 pub(crate) mod subsystems;
 
@@ -63,6 +64,15 @@ const STALL: Duration = Duration::from_secs(3);
 /// Memory for the newest log entries. Followers that lag further behind are served from the disk.
 const LOG_CACHE_BYTES: usize = 8 << 20;
 
+/// The block cache's maximum size: at most an eighth of the container's memory.
+fn block_cache_bytes() -> usize {
+    let share =
+        quorate_runtime::memory::limit_bytes().and_then(|limit| usize::try_from(limit / 8).ok());
+    Options::default()
+        .block_cache_bytes
+        .min(share.unwrap_or(usize::MAX))
+}
+
 /// A member of a cluster.
 pub(super) struct Replica {
     identity: DataDirIdentity,
@@ -113,6 +123,7 @@ impl Replica {
         let memory = Options {
             open_tables: Some(tables),
             log_cache_bytes: LOG_CACHE_BYTES,
+            block_cache_bytes: block_cache_bytes(),
             ..Options::default()
         };
         let (log, store) = quorate_raft_store::open(data_dir, machine, &memory)?;
@@ -144,7 +155,6 @@ impl Replica {
             network,
             log,
             store,
-            restores_leader: false,
         })
         .await?;
         let was_formed = consensus.confirm_initialized().await;

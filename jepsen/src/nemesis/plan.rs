@@ -23,6 +23,8 @@ const JUMBLE: &str = "delay=4 jitter=4 dup=20 reorder=20";
 const NARROW: &str = "rate=2000";
 /// Round trips between replicas, in milliseconds: from neighboring regions to other continents.
 const ROUND_TRIP_MS: RangeInclusive<u64> = 30..=200;
+/// How long a wiped replica may have run when the other faults begin, in milliseconds.
+const WIPE_LEAD_MS: RangeInclusive<u64> = 0..=1500;
 /// Commands to the S3 server.
 const STORE_SLOW: &str = "faults delay-ms=400";
 const STORE_ERRORS: &str = "faults errors-permille=300";
@@ -68,6 +70,9 @@ pub enum Act {
     Member,
     /// The same through etcd's API.
     EtcdMember(Joining),
+    /// A replica loses its data directory. With a delay, the round's other faults begin that much later, in the middle
+    /// of its replacement; without one, they are in force already.
+    Wipe(usize, Option<Duration>),
     /// The wall clock of a replica jumps.
     Clock(usize),
     /// The wall clock of a replica gains this many thousandths.
@@ -125,9 +130,9 @@ impl Fault {
     /// meanwhile.
     pub fn rank(&self) -> u8 {
         match self.act {
-            Act::Lag(_) => 0,
+            Act::Lag(_) | Act::Wipe(_, Some(_)) => 0,
             Act::Cut(_) | Act::Wire(..) | Act::Latency(_) => 1,
-            Act::EtcdMember(_) => 3,
+            Act::EtcdMember(_) | Act::Wipe(_, None) => 3,
             Act::KillNodeAt(_) => 4,
             _ => 2,
         }
@@ -158,6 +163,10 @@ pub fn plan(kind: Kind, aim: Aim, view: View, rng: &mut StdRng) -> Fault {
         Kind::Member => Act::Member,
         Kind::EtcdVoter => Act::EtcdMember(Joining::Voter),
         Kind::EtcdLearner => Act::EtcdMember(Joining::Learner),
+        Kind::Wipe => {
+            let delay = Duration::from_millis(rng.random_range(WIPE_LEAD_MS));
+            Act::Wipe(target, rng.random_bool(0.5).then_some(delay))
+        }
         Kind::Clock => Act::Clock(target),
         Kind::Drift => {
             let gains = rng.random_bool(0.5);

@@ -8,6 +8,7 @@ mod link_reset;
 mod new_address;
 mod require;
 mod takeover;
+mod wipe;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -30,6 +31,7 @@ use crate::store::ObjectStore;
 use link_reset::BrokenLink;
 pub use require::Violation;
 use takeover::Takeover;
+pub use wipe::VARIABLES as WIPE_VARIABLES;
 
 /// A stop that is shorter than the shortest election timeout, 200 ms.
 const STUTTER: Duration = Duration::from_millis(100);
@@ -339,7 +341,8 @@ impl Rig {
             | Act::Transfer
             | Act::StoreGone
             | Act::Member
-            | Act::EtcdMember(_) => {}
+            | Act::EtcdMember(_)
+            | Act::Wipe(..) => {}
         }
         Ok(None)
     }

@@ -18,7 +18,7 @@ pub(super) fn alone(kind: Kind, kinds: &[Kind]) -> Vec<Kind> {
         .iter()
         .copied()
         .filter(|_| kind.area() == Area::Members);
-    let other = others.find(|other| other.replaces_leader());
+    let other = others.find(|other| other.replaces_leader() && kind.suits(*other));
     other.into_iter().chain([kind]).collect()
 }
 

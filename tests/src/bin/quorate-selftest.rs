@@ -24,6 +24,7 @@ const SHOWN: usize = 110;
 const BUGS: &[(&str, &str)] = &[
     ("unsynced-log", "the log is written and not synced"),
     ("removed-member-votes", "a removed member keeps its vote"),
+    ("kept-id", "a replica that has lost its disk keeps its ID"),
     (
         "unconfirmed-reads",
         "a leader reads without asking a quorum",

@@ -9,7 +9,7 @@ use quorate_raft_store::MemberId;
 use quorate_server::Subsystems;
 use tokio::time::Instant;
 
-use super::replica::{Cluster, NoAnswer, Served, client_addr};
+use super::replica::{Cluster, NoAnswer, Served};
 use super::world::Place;
 
 /// How an operation with its retries ended.
@@ -81,11 +81,6 @@ impl Session {
         self.target.store(self.anyone().0, Ordering::Relaxed);
     }
 
-    fn of_address(&self, address: &str) -> Option<MemberId> {
-        let ids = self.cluster.ids();
-        ids.into_iter().find(|id| client_addr(*id) == address)
-    }
-
     /// Retries until there is an answer or `patience` is over.
     pub async fn ask<T, F, Fut>(
         &self,
@@ -118,7 +113,8 @@ impl Session {
             match answer {
                 Ok(served) => return Outcome::Ok(served),
                 Err(NoAnswer::Error(ApiError::NotLeader { hint })) => {
-                    if let Some(leader) = hint.and_then(|address| self.of_address(&address)) {
+                    if let Some(leader) = hint.and_then(|address| self.cluster.at_address(&address))
+                    {
                         next = leader;
                         pause = Duration::from_millis(1);
                     }

@@ -55,7 +55,8 @@ impl Nemesis {
             20..25 => self.stop_one(Stop::Graceful).await,
             25..28 => self.stop_all().await,
             28..33 => self.restart_the_last_follower().await,
-            33..51 => self.partition().await,
+            33..44 => self.partition().await,
+            44..51 => self.wipe().await,
             51..56 => self.pause().await,
             56..61 => self.suspend().await,
             61..65 => self.propose_late().await,
@@ -91,22 +92,12 @@ impl Nemesis {
         world.between(Duration::from_millis(100), Duration::from_millis(4000))
     }
 
-    /// Starts a replica that is down, unless it was removed meanwhile.
-    pub(super) async fn start(&self, id: MemberId) {
-        if self.cluster.ids().contains(&id)
-            && self.cluster.running(id).is_none()
-            && let Err(problem) = self.cluster.start(id).await
-        {
-            self.cluster.world.violation(problem);
-        }
-    }
-
     async fn stop_one(&self, how: Stop) {
         let id = self.victim();
         self.cluster.stop(id, how).await;
         let quick = self.cluster.world.chance(300);
         tokio::time::sleep(self.some_time() / if quick { 40 } else { 1 }).await;
-        self.start(id).await;
+        self.cluster.start_unless_running(id).await;
     }
 
     /// Cuts off the leader from all followers but those that it needs for a quorum. Then one of these restarts, so fast
@@ -138,7 +129,7 @@ impl Nemesis {
         world.cut(last.0, last.1);
         cut.push(last);
         tokio::time::sleep(self.some_time() / 80).await;
-        self.start(restarts).await;
+        self.cluster.start_unless_running(restarts).await;
         tokio::time::sleep(self.some_time() / 4).await;
         for (from, to) in &cut {
             world.mend(*from, *to);
@@ -157,11 +148,11 @@ impl Nemesis {
         }
         for id in self.cluster.ids() {
             tokio::time::sleep(self.some_time() / 4).await;
-            self.start(id).await;
+            self.cluster.start_unless_running(id).await;
         }
     }
 
-    async fn partition(&self) {
+    pub(super) async fn partition(&self) {
         let world = &self.cluster.world;
         let id = self.victim();
         let alone = Place::Replica(id);
@@ -317,7 +308,7 @@ impl Nemesis {
             if let Some(clocks) = self.cluster.clocks(id) {
                 clocks.set_skew_ms(0);
             }
-            self.start(id).await;
+            self.cluster.start_unless_running(id).await;
         }
         for node in &self.cluster.data_nodes {
             node.set_lies(false);

@@ -22,7 +22,7 @@ use super::data_node::STREAM;
 use super::deleter::Deleter;
 use super::observer;
 use super::reader;
-use super::replica::{Cluster, NoAnswer, client_addr};
+use super::replica::{Cluster, NoAnswer};
 use super::workload::{Client, KEYS, Shared, register};
 use super::world::Place;
 use super::writer::Writer;
@@ -44,11 +44,7 @@ pub(super) async fn every_replica_serves(cluster: &Arc<Cluster>) {
             match one_of_each(cluster, to).await {
                 Ok(()) => break,
                 Err(NoAnswer::Error(ApiError::NotLeader { hint: Some(hint) })) if hop == 0 => {
-                    let ids = cluster.ids();
-                    to = ids
-                        .into_iter()
-                        .find(|id| client_addr(*id) == hint)
-                        .unwrap_or(id);
+                    to = cluster.at_address(&hint).unwrap_or(id);
                 }
                 Err(problem) => {
                     cluster

@@ -52,7 +52,7 @@ impl Nemesis {
         if let Some(leader) = cluster.leader() {
             cluster.stop(leader, Stop::Kill).await;
             tokio::time::sleep(self.some_time()).await;
-            self.start(leader).await;
+            self.cluster.start_unless_running(leader).await;
         }
         let deadline = tokio::time::Instant::now() + SUCCESSION;
         let successor = loop {

@@ -36,7 +36,7 @@ impl Nemesis {
         let joins = cluster.add_host();
         let world = &cluster.world;
         world.note(format_args!("r{joins} is to take the place of r{leaves}"));
-        self.start(joins).await;
+        self.cluster.start_unless_running(joins).await;
         if world.chance(500) {
             settle(cluster, |_, group| join(group, joins)).await;
             settle(cluster, |consensus, group| leave(consensus, group, leaves)).await;

@@ -64,6 +64,8 @@ pub enum Stop {
 }
 
 struct Host {
+    /// The first replica that had its addresses, which are named after that one.
+    address: MemberId,
     disk: Arc<MemDisk>,
     clocks: Arc<SimClocks>,
     runs: u64,
@@ -75,6 +77,7 @@ struct Host {
 impl Host {
     fn new(world: &Arc<World>, id: MemberId) -> Self {
         Self {
+            address: id,
             disk: MemDisk::new(),
             clocks: Arc::new(SimClocks::new(world.clone(), id)),
             runs: 0,
@@ -98,7 +101,7 @@ pub struct Cluster {
     pub(super) bucket: Option<Arc<InMemory>>,
     /// What was promised to data nodes and clients.
     pub ledger: Arc<Ledger>,
-    sabotage: Option<Sabotage>,
+    pub(super) sabotage: Option<Sabotage>,
     pub(super) trap: Mutex<Option<Set>>,
     hosts: Mutex<BTreeMap<MemberId, Host>>,
     hosts_made: AtomicU64,
@@ -107,7 +110,7 @@ pub struct Cluster {
 }
 
 /// The client address of a replica.
-pub fn client_addr(id: MemberId) -> String {
+fn client_addr(id: MemberId) -> String {
     format!("replica-{id}:13333")
 }
 
@@ -220,6 +223,32 @@ impl Cluster {
         let mut hosts = self.hosts.lock().unwrap_or_else(PoisonError::into_inner);
         hosts.insert(id, Host::new(&self.world, id));
         id
+    }
+
+    /// Adds a replica with an empty disk, which is not started yet, at the addresses of `member(address)`.
+    pub(super) fn add_host_at(&self, id: MemberId, address: MemberId) {
+        let mut hosts = self.hosts.lock().unwrap_or_else(PoisonError::into_inner);
+        hosts.insert(
+            id,
+            Host {
+                address,
+                ..Host::new(&self.world, id)
+            },
+        );
+    }
+
+    /// The replica after which this one's addresses are named.
+    pub(super) fn address_of(&self, id: MemberId) -> Option<MemberId> {
+        self.with(id, |host| host.address)
+    }
+
+    /// The replica at a client address.
+    pub(super) fn at_address(&self, address: &str) -> Option<MemberId> {
+        let mut ids = self.ids().into_iter();
+        ids.find(|id| {
+            self.address_of(*id)
+                .is_some_and(|own| client_addr(own) == address)
+        })
     }
 
     /// Forgets a replica that is down.
@@ -342,7 +371,6 @@ impl Cluster {
             network: MemberNetwork::new(Arc::new(links)).with_clocks(clocks.clone()),
             log,
             store,
-            restores_leader: self.sabotage == Some(Sabotage::RestoreLeader),
         })
         .await
         .map_err(|error| format!("replica {id} does not start: {error}"))?;
@@ -400,6 +428,16 @@ impl Cluster {
         }
         self.world.connections_changed();
         Ok(())
+    }
+
+    /// Starts a replica that is down, unless it was removed meanwhile.
+    pub(super) async fn start_unless_running(self: &Arc<Self>, id: MemberId) {
+        if self.ids().contains(&id)
+            && self.running(id).is_none()
+            && let Err(problem) = self.start(id).await
+        {
+            self.world.violation(problem);
+        }
     }
 
     /// Starts a data node that is down.

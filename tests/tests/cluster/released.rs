@@ -11,16 +11,16 @@ use serde_json::{Value, json};
 
 use crate::backup::restored;
 
-const RELEASE: &str = "data/0.1.0";
+const RELEASES: [&str; 2] = ["0.1.0", "0.2.0"];
 /// The address under which the fixture's replica is a member.
 const HOST: &str = "127.83.17.5";
 
-fn fixture(name: &str) -> PathBuf {
-    Path::new(RELEASE).join(name)
+fn fixture(release: &str, name: &str) -> PathBuf {
+    Path::new("data").join(release).join(name)
 }
 
-fn lines(name: &str) -> Vec<String> {
-    let text = std::fs::read_to_string(fixture(name)).unwrap();
+fn lines(release: &str, name: &str) -> Vec<String> {
+    let text = std::fs::read_to_string(fixture(release, name)).unwrap();
     text.lines().map(str::to_owned).collect()
 }
 
@@ -35,14 +35,14 @@ fn printed(program: &str, args: &[&str]) -> Vec<u8> {
 /// The replica of the fixture, started again in a copy of its data folder.
 struct Successor {
     folder: tempfile::TempDir,
-    _process: Process,
+    process: Process,
 }
 
 impl Successor {
-    fn start() -> Self {
+    fn start(release: &str) -> Self {
         let folder = tempfile::tempdir().unwrap();
         let place = folder.path().display().to_string();
-        let packed = fixture("cluster.tar.gz").display().to_string();
+        let packed = fixture(release, "cluster.tar.gz").display().to_string();
         printed("tar", &["-xzf", &packed, "-C", &place]);
         let args = [
             "server",
@@ -63,10 +63,7 @@ impl Successor {
         ]
         .map(str::to_owned);
         let process = start(&args, &folder.path().join("replica.log"));
-        Self {
-            folder,
-            _process: process,
-        }
+        Self { folder, process }
     }
 
     /// Runs a command and returns the JSON that it prints; none when it fails.
@@ -95,16 +92,22 @@ fn alive(segments: &Value) -> Vec<Vec<Value>> {
 
 #[tokio::test]
 async fn a_data_folder_of_an_earlier_release_opens_whole() {
+    for release in RELEASES {
+        check_data_directory(release).await;
+    }
+}
+
+async fn check_data_directory(release: &str) {
     let before: Value =
-        serde_json::from_slice(&std::fs::read(fixture("answers.json")).unwrap()).unwrap();
-    let successor = Successor::start();
+        serde_json::from_slice(&std::fs::read(fixture(release, "answers.json")).unwrap()).unwrap();
+    let mut successor = Successor::start(release);
     let segments = until("the replica leads again", async || {
         successor.json(&["segments", "list"]).await
     })
     .await;
     assert_eq!(alive(&segments), alive(&before["segments"]));
     let identity = successor.folder.path().join("replica/identity.json");
-    until("the directory is upgraded from format 6", async || {
+    until("the directory has the newest format", async || {
         let identity: Value = serde_json::from_slice(&std::fs::read(&identity).unwrap()).unwrap();
         (identity["format_version"] == 7).then_some(())
     })
@@ -157,6 +160,13 @@ async fn a_data_folder_of_an_earlier_release_opens_whole() {
     let keys: Value = serde_json::from_slice(&keys).unwrap();
     assert_eq!(keys["kvs"].as_array().unwrap().len(), 90);
     assert_eq!(keys["kvs"], before["keys"]["kvs"]);
+    if let Some(length) = before["large_value_bytes"].as_u64() {
+        let range = json!({"key": "bGFyZ2U="}).to_string();
+        let large = printed("curl", &["--silent", "--fail", &url, "--data", &range]);
+        let large: Value = serde_json::from_slice(&large).unwrap();
+        // Zeros, in Base64.
+        assert!(large["kvs"][0]["value"] == "AAAA".repeat(length as usize / 3));
+    }
 
     // Each row is still where the state says.
     let objects = successor.folder.path().join("objects");
@@ -174,13 +184,35 @@ async fn a_data_folder_of_an_earlier_release_opens_whole() {
     ];
     let verified = successor.json(&verify).await;
     assert!(verified.is_some(), "rows are missing or wrong");
+    // The next release's replica has the same address.
+    successor.process.kill().await.unwrap();
 }
 
 #[tokio::test]
 async fn a_snapshot_of_an_earlier_release_is_restored_whole() {
+    for release in RELEASES {
+        check_restore(release, &format!("data/{release}/state.snapshot")).await;
+    }
+}
+
+#[tokio::test]
+async fn an_archive_of_an_earlier_release_is_restored_whole() {
+    // 0.1.0 had no archive.
+    for release in &RELEASES[1..] {
+        let target = tempfile::tempdir().unwrap();
+        let (packed, place) = (
+            fixture(release, "backup.tar.gz"),
+            target.path().to_str().unwrap(),
+        );
+        printed("tar", &["-xzf", packed.to_str().unwrap(), "-C", place]);
+        check_restore(release, &format!("{place}/backup")).await;
+    }
+}
+
+async fn check_restore(release: &str, source: &str) {
     let before: Value =
-        serde_json::from_slice(&std::fs::read(fixture("answers.json")).unwrap()).unwrap();
-    let cluster: Cluster = restored(1, &format!("{RELEASE}/state.snapshot")).await;
+        serde_json::from_slice(&std::fs::read(fixture(release, "answers.json")).unwrap()).unwrap();
+    let cluster: Cluster = restored(1, source).await;
     let segments = cluster.json(&["segments", "list"]).await;
     assert_eq!(alive(&segments), alive(&before["segments"]));
     let indexes = cluster.json(&["index", "list"]).await;
@@ -191,7 +223,13 @@ async fn a_snapshot_of_an_earlier_release_is_restored_whole() {
 
 #[tokio::test]
 async fn every_command_of_an_earlier_release_has_its_options() {
-    for line in lines("commands.txt") {
+    for release in RELEASES {
+        check_commands(release).await;
+    }
+}
+
+async fn check_commands(release: &str) {
+    for line in lines(release, "commands.txt") {
         let (command, options) = line.split_once(':').unwrap();
         let args: Vec<&str> = command.split_whitespace().chain(["--help"]).collect();
         let output = run(&args, &[]).await;
@@ -208,9 +246,15 @@ async fn every_command_of_an_earlier_release_has_its_options() {
 
 #[tokio::test]
 async fn a_settings_file_of_an_earlier_release_is_accepted() {
+    for release in RELEASES {
+        check_settings(release).await;
+    }
+}
+
+async fn check_settings(release: &str) {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("quorate.yaml");
-    let settings = lines("settings.tsv");
+    let settings = lines(release, "settings.tsv");
     let settings = settings.iter().map(|line| line.split_once('\t').unwrap());
     // A value in brackets is a description of a setting that was not set.
     let given: Vec<_> = settings
@@ -271,7 +315,13 @@ fn form(method: &MethodDescriptor) -> String {
 
 #[test]
 fn the_protocol_of_an_earlier_release_is_still_spoken() {
-    let packed = fixture("protocol.gz").display().to_string();
+    for release in RELEASES {
+        check_protocol(release);
+    }
+}
+
+fn check_protocol(release: &str) {
+    let packed = fixture(release, "protocol.gz").display().to_string();
     let before = printed("gzip", &["-dc", &packed]);
     let before = DescriptorPool::decode(before.as_slice()).unwrap();
     let after = proto::descriptor_pool();

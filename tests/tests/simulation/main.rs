@@ -116,6 +116,11 @@ fn a_disk_that_forgets_synced_data_is_found() {
 }
 
 #[test]
+fn an_empty_replica_that_keeps_its_id_is_found() {
+    finds(Sabotage::KeptId, 30);
+}
+
+#[test]
 fn a_data_node_that_does_not_count_its_rows_is_found() {
     finds(Sabotage::UncountedRows, 30);
 }

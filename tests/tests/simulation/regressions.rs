@@ -19,8 +19,8 @@ use quorate_rpc::proto::quorate::meta::{GetRequest, PutRequest};
 use quorate_server::Subsystems;
 use quorate_tests::sim::client::{Repeat, Session};
 use quorate_tests::sim::replica::{Cluster, Stop, member};
+use quorate_tests::sim::script;
 use quorate_tests::sim::world::Place;
-use quorate_tests::sim::{Sabotage, script, script_with};
 
 const PATIENCE: Duration = Duration::from_secs(10);
 
@@ -218,17 +218,6 @@ fn a_leader_that_lost_power_writes_no_other_entries_in_its_old_term() {
         let found = script(seed, 3, leaders_lose_what_they_sent);
         assert_eq!(found, Ok(Vec::new()), "seed {seed}");
     }
-}
-
-#[test]
-fn a_leader_that_goes_on_in_its_old_term_after_a_restart_is_found() {
-    let planted = Some(Sabotage::RestoreLeader);
-    let is_found = (1..=30).any(|seed| {
-        let found = script_with(planted, seed, 3, leaders_lose_what_they_sent).unwrap();
-        println!("seed {seed}: {found:?}");
-        !found.is_empty()
-    });
-    assert!(is_found);
 }
 
 /// Waits for a leader and returns its Raft node.

@@ -1,7 +1,6 @@
-//! Checks the numbers of releases. This tree is the next release: no document may call its number an earlier one, and
-//! what is named after a release, such as a package, must have this number.
+//! Checks the numbers of releases. No document may call this tree's number an earlier one, and what is named after a
+//! release, such as a package, must have this number.
 
-use super::markdown::Document;
 use super::{Finding, Tree};
 
 const MANIFEST: &str = "Cargo.toml";
@@ -27,14 +26,7 @@ pub(super) fn check(tree: &Tree, findings: &mut Vec<Finding>) {
         }
     }
     if let Some(text) = tree.text(CHANGELOG) {
-        let first = Document::parse(text).numbered().find_map(|(line, of)| {
-            let heading = of.prose.strip_prefix("## ")?;
-            Some((line, numbers(heading).next() == Some(release)))
-        });
-        if let Some((line, false)) = first {
-            let what = format!("the first heading is that of release {release}; add it");
-            findings.push(Finding::new(CHANGELOG, line, what));
-        }
+        findings.extend(changelog(text, release));
     }
     for (file, text) in tree.texts().filter(|(file, _)| file.starts_with(CHART)) {
         for (at, line) in text.lines().enumerate() {
@@ -47,6 +39,22 @@ pub(super) fn check(tree: &Tree, findings: &mut Vec<Finding>) {
             }
         }
     }
+}
+
+/// The changelog begins with this release. Once that is dated, the next one's section may precede it, but only while it
+/// is empty: the first change after a release also changes the version.
+fn changelog(text: &str, release: &str) -> Option<Finding> {
+    let lines = text.lines().zip(1..).filter(|(line, _)| !line.is_empty());
+    let mut lines = lines.skip_while(|(line, _)| !line.starts_with("## "));
+    let is_own = |line: &str| line.starts_with("## ") && numbers(line).next() == Some(release);
+    let (first, at) = lines.next()?;
+    let is_released = lines
+        .next()
+        .is_some_and(|(line, _)| is_own(line) && !line.contains("unreleased"));
+    let what = format!(
+        "the first section with entries is that of release {release}; add it, or raise the version in {MANIFEST}"
+    );
+    (!is_own(first) && !is_released).then(|| Finding::new(CHANGELOG, at, what))
 }
 
 /// The version of the workspace.
@@ -80,6 +88,17 @@ fn numbers(text: &str) -> impl Iterator<Item = &str> {
 #[cfg(test)]
 mod tests {
     use super::super::{Tree, findings};
+
+    #[test]
+    fn the_first_change_after_a_release_needs_a_new_version() {
+        let passes = |next: &str, date: &str| {
+            let text = format!("# Changelog\n\n## 0.3.0 (unreleased)\n\n{next}## 0.2.0 ({date})\n");
+            super::changelog(&text, "0.2.0").is_none()
+        };
+        assert!(passes("", "2026-12-30"));
+        assert!(!passes("- A change.\n\n", "2026-12-30"));
+        assert!(!passes("", "unreleased"));
+    }
 
     #[test]
     fn this_release_is_no_earlier_one() {
@@ -123,7 +142,9 @@ mod tests {
         let found: Vec<String> = findings(&tree).iter().map(ToString::to_string).collect();
         assert_eq!(
             found,
-            ["CHANGELOG.md:3: the first heading is that of release 0.2.0; add it"]
+            [
+                "CHANGELOG.md:3: the first section with entries is that of release 0.2.0; add it, or raise the version in Cargo.toml"
+            ]
         );
     }
 }

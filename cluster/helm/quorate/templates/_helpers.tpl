@@ -3,7 +3,9 @@
 {{- end -}}
 
 {{- define "quorate.image" -}}
-{{- printf "%s:%s" .Values.image.repository .Values.image.tag -}}
+{{- /* Helm reads a tag of digits as a number. */ -}}
+{{- $tag := kindIs "string" .Values.image.tag | ternary .Values.image.tag (int64 .Values.image.tag) -}}
+{{- printf "%s:%v" .Values.image.repository $tag -}}
 {{- end -}}
 
 {{- define "quorate.labels" -}}
@@ -13,16 +15,21 @@ app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}
 app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- end -}}
 
-{{/* Client addresses of the initial replicas, one of which is enough to find the others. */}}
-{{- define "quorate.endpoints" -}}
-{{- $name := include "quorate.name" . -}}
-{{- range $i := until (int .Values.replicas.count) -}}
+{{/* Client addresses of the first pods: (list ROOT COUNT). */}}
+{{- define "quorate.firstEndpoints" -}}
+{{- $name := include "quorate.name" (first .) -}}
+{{- range $i := until (int (last .)) -}}
 {{- if $i }},{{ end -}}
 {{ $name }}-{{ $i }}.{{ $name }}-peers:13333
 {{- end -}}
 {{- end -}}
 
-{{/* The initial members, for `quorate init`. */}}
+{{/* Client addresses of the replicas, one of which is enough to find the others. */}}
+{{- define "quorate.endpoints" -}}
+{{- include "quorate.firstEndpoints" (list . (max 1 (int .Values.replicas.count))) -}}
+{{- end -}}
+
+{{/* The desired members, for `quorate member apply`. */}}
 {{- define "quorate.members" -}}
 {{- $name := include "quorate.name" . -}}
 {{- range $i := until (int .Values.replicas.count) -}}
@@ -143,10 +150,11 @@ true
 {{- end -}}
 {{- end -}}
 
-{{/* Environment variables for a client of the replicas. */}}
-{{- define "quorate.clientEnv" -}}
-{{ include "quorate.clusterEnv" . }}
-{{- if include "quorate.clientTls" . }}
+{{/* The TLS variables of an operator's commands. */}}
+{{- define "quorate.operatorEnv" -}}
+{{- if include "quorate.clientTls" . -}}
+- name: QUORATE_TLS_CA
+  value: /etc/quorate/certs/ca.pem
 - name: QUORATE_TLS_CERT
   value: /etc/quorate/certs/client.pem
 - name: QUORATE_TLS_KEY
@@ -154,14 +162,50 @@ true
 {{- end }}
 {{- end -}}
 
-{{/* The cluster's endpoints and CA. */}}
-{{- define "quorate.clusterEnv" -}}
-- name: QUORATE_ENDPOINTS
-  value: {{ include "quorate.endpoints" . | quote }}
-{{- if include "quorate.clientTls" . }}
-- name: QUORATE_TLS_CA
-  value: /etc/quorate/certs/ca.pem
+{{/* Scheduling options of the replicas or the data nodes, given their values. */}}
+{{- define "quorate.scheduling" -}}
+{{- range $key := list "nodeSelector" "tolerations" "priorityClassName" }}
+{{- with get $ $key }}
+{{ dict $key . | toYaml }}
 {{- end }}
+{{- end }}
+{{- end -}}
+
+{{/* The pod template of a Job that runs `quorate member apply`: (dict "root" ROOT "endpoints" TEXT "options" LIST). */}}
+{{- define "quorate.applyPod" -}}
+metadata:
+  labels:
+    app.kubernetes.io/instance: {{ .root.Release.Name }}
+    quorate/part: init
+spec:
+  restartPolicy: OnFailure
+  {{- include "quorate.podSpec" .root | nindent 2 }}
+  {{- with include "quorate.scheduling" .root.Values.replicas | trim }}
+  {{- . | nindent 2 }}
+  {{- end }}
+  containers:
+    - name: init
+      image: {{ include "quorate.image" .root }}
+      imagePullPolicy: {{ .root.Values.image.pullPolicy }}
+      securityContext: {{- include "quorate.containerSecurity" .root | nindent 8 }}
+      args: {{ concat (list "member" "apply" "--members" (include "quorate.members" .root)) .options | toJson }}
+      env:
+        - name: QUORATE_ENDPOINTS
+          value: {{ .endpoints | quote }}
+        {{- include "quorate.operatorEnv" .root | nindent 8 }}
+      resources:
+        requests:
+          cpu: 10m
+          memory: 32Mi
+      volumeMounts:
+        - name: certs
+          mountPath: /etc/quorate/certs
+          readOnly: true
+  volumes:
+    - name: certs
+      secret:
+        secretName: {{ .root.Values.tls.secretName }}
+        defaultMode: 0440
 {{- end -}}
 
 {{/* What all pods have in common. */}}

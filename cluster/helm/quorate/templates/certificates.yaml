@@ -1,6 +1,11 @@
 {{- $name := include "quorate.name" . -}}
 {{- $secret := .Values.tls.secretName -}}
 {{- $known := lookup "v1" "Secret" .Release.Namespace $secret -}}
+{{- range $i := until (int .Values.replicas.count) }}
+{{- if $known | empty | ternary (and $.Values.tls.generate (ge $i 9)) (not (hasKey ($known.data | default dict) (printf "%s-%d.pem" $name $i))) }}
+{{- fail (printf "the secret %s has no certificate for the pod %s-%d. Add one, or lower replicas.count; a generated secret covers nine replicas" $secret $name $i) }}
+{{- end }}
+{{- end }}
 {{- if .Values.tls.generate }}
 {{- $hosts := concat (list "peer.quorate" "localhost") (splitList "," (include "quorate.serviceNames" .)) }}
 {{- /* Replicas that are added later have a certificate, too. */}}

@@ -4,7 +4,9 @@ apiVersion: v1
 kind: Service
 metadata:
   name: {{ $name }}-datanodes
-  labels: {{- include "quorate.labels" . | nindent 4 }}
+  labels:
+    {{- include "quorate.labels" . | nindent 4 }}
+    quorate/part: datanode
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
@@ -35,9 +37,15 @@ spec:
       labels:
         {{- include "quorate.labels" . | nindent 8 }}
         quorate/part: datanode
+      {{- with .Values.dataNodes.podAnnotations }}
+      annotations: {{- toYaml . | nindent 8 }}
+      {{- end }}
     spec:
       terminationGracePeriodSeconds: 30
       {{- include "quorate.podSpec" . | nindent 6 }}
+      {{- with include "quorate.scheduling" .Values.dataNodes | trim }}
+      {{- . | nindent 6 }}
+      {{- end }}
       containers:
         - name: datanode
           image: {{ include "quorate.image" . }}
@@ -49,8 +57,11 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: metadata.name
+            - name: QUORATE_ENDPOINTS
+              value: {{ include "quorate.endpoints" . | quote }}
             {{- if include "quorate.access" . }}
-            {{- include "quorate.clusterEnv" . | nindent 12 }}
+            - name: QUORATE_TLS_CA
+              value: /etc/quorate/certs/ca.pem
             - name: QUORATE_TLS_CERT
               value: /etc/quorate/certs/datanode.pem
             - name: QUORATE_TLS_KEY
@@ -58,7 +69,7 @@ spec:
             - name: QUORATE_DATANODE_TLS
               value: "true"
             {{- else }}
-            {{- include "quorate.clientEnv" . | nindent 12 }}
+            {{- include "quorate.operatorEnv" . | nindent 12 }}
             {{- end }}
             - name: QUORATE_DATANODE_LISTEN
               value: 0.0.0.0:21124
@@ -69,6 +80,9 @@ spec:
             - name: QUORATE_OBJECT_STORE
               value: {{ include "quorate.objectStore" . | quote }}
             {{- include "quorate.s3Env" . | trim | nindent 12 }}
+            {{- with .Values.dataNodes.extraEnv }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
           ports:
             - name: rows
               containerPort: 21124
@@ -109,7 +123,13 @@ spec:
             - name: objects
               mountPath: {{ include "quorate.objectStore" . }}
             {{- end }}
+            {{- with .Values.dataNodes.extraVolumeMounts }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
       volumes:
+        {{- with .Values.dataNodes.extraVolumes }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
         - name: scratch
           emptyDir: {}
         {{- with .Values.s3.caSecretName }}

@@ -1,3 +1,12 @@
+# Not in the pod template, where a new count would restart every replica.
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: {{ include "quorate.name" . }}-endpoints
+  labels: {{- include "quorate.labels" . | nindent 4 }}
+data:
+  first: {{ include "quorate.firstEndpoints" (list . (min 3 (int .Values.replicas.count))) | quote }}
+---
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -6,7 +15,7 @@ metadata:
 spec:
   replicas: {{ .Values.replicas.count }}
   serviceName: {{ include "quorate.name" . }}-peers
-  # All wait for `quorate init` together; a rolling update still goes one by one.
+  # All wait for the cluster to be formed together; a rolling update still goes one by one.
   podManagementPolicy: Parallel
   selector:
     matchLabels:
@@ -17,9 +26,15 @@ spec:
       labels:
         {{- include "quorate.labels" . | nindent 8 }}
         quorate/part: replica
+      {{- with .Values.replicas.podAnnotations }}
+      annotations: {{- toYaml . | nindent 8 }}
+      {{- end }}
     spec:
       terminationGracePeriodSeconds: 30
       {{- include "quorate.podSpec" . | nindent 6 }}
+      {{- with include "quorate.scheduling" .Values.replicas | trim }}
+      {{- . | nindent 6 }}
+      {{- end }}
       affinity:
         podAntiAffinity:
           preferredDuringSchedulingIgnoredDuringExecution:
@@ -30,12 +45,29 @@ spec:
                   matchLabels:
                     app.kubernetes.io/instance: {{ .Release.Name }}
                     quorate/part: replica
+      {{- with .Values.replicas.topologySpreadConstraints }}
+      {{- $own := dict "matchLabels" (dict "app.kubernetes.io/instance" $.Release.Name "quorate/part" "replica") }}
+      topologySpreadConstraints:
+        {{- range . }}
+        - {{ merge (deepCopy .) (dict "labelSelector" (.labelSelector | default $own)) | toJson }}
+        {{- end }}
+      {{- end }}
       containers:
         - name: quorate
           image: {{ include "quorate.image" . }}
           imagePullPolicy: {{ .Values.image.pullPolicy }}
           securityContext: {{- include "quorate.containerSecurity" . | nindent 12 }}
+          {{- with (.Values.replicas.recover).pod }}
+          {{- $lost := required "replicas.recover.pod needs replicas.recover.clusterId, from `quorate status`" $.Values.replicas.recover.clusterId }}
+          # The recovered cluster has a new ID, so this happens only once.
+          command: [/bin/sh, -c]
+          args:
+            - >-
+              if [ "$POD_NAME" = {{ . }} ] && grep -qs {{ $lost }} "$QUORATE_DATADIR/identity.json"; then quorate recover || exit; fi;
+              exec quorate server
+          {{- else }}
           args: [server]
+          {{- end }}
           env:
             - name: POD_NAME
               valueFrom:
@@ -43,6 +75,19 @@ spec:
                   fieldPath: metadata.name
             - name: QUORATE_DATADIR
               value: /var/lib/quorate/replica
+            {{- if ne (toString .Values.replicas.autoReplace) "false" }}
+            - name: QUORATE_CLUSTER_AUTOREPLACE
+              value: "true"
+            {{- end }}
+            # For `kubectl exec`. The command finds the other members through these.
+            - name: FIRST_REPLICAS
+              valueFrom:
+                configMapKeyRef:
+                  name: {{ include "quorate.name" . }}-endpoints
+                  key: first
+            - name: QUORATE_ENDPOINTS
+              value: $(POD_NAME).{{ include "quorate.name" . }}-peers:13333,$(FIRST_REPLICAS)
+            {{- include "quorate.operatorEnv" . | nindent 12 }}
             {{- with include "quorate.objectStore" . }}
             - name: QUORATE_OBJECTSTORE_URL
               value: {{ . | quote }}
@@ -78,6 +123,14 @@ spec:
             - name: QUORATE_SNAPSHOT_TARGET
               value: {{ . | quote }}
             {{- end }}
+            {{- with (.Values.backup).schedule }}
+            - name: QUORATE_SNAPSHOT_SCHEDULE
+              value: {{ . | quote }}
+            {{- end }}
+            {{- with (.Values.backup).keep }}
+            - name: QUORATE_SNAPSHOT_KEEP
+              value: {{ int . | quote }}
+            {{- end }}
             {{- if (.Values.backup).keySecretName }}
             - name: QUORATE_SNAPSHOT_ENCRYPTIONKEYFILE
               value: /etc/quorate/backup-key/backup.key
@@ -85,6 +138,9 @@ spec:
             {{- range $name, $value := .Values.replicas.settings }}
             - name: {{ $name }}
               value: {{ $value | quote }}
+            {{- end }}
+            {{- with .Values.replicas.extraEnv }}
+            {{- toYaml . | nindent 12 }}
             {{- end }}
           ports:
             - name: client
@@ -141,7 +197,13 @@ spec:
             - name: objects
               mountPath: {{ include "quorate.objectStore" . }}
             {{- end }}
+            {{- with .Values.replicas.extraVolumeMounts }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
       volumes:
+        {{- with .Values.replicas.extraVolumes }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
         - name: scratch
           emptyDir: {}
         {{- with .Values.s3.caSecretName }}

@@ -27,7 +27,9 @@ apiVersion: v1
 kind: Service
 metadata:
   name: {{ include "quorate.name" . }}
-  labels: {{- include "quorate.labels" . | nindent 4 }}
+  labels:
+    {{- include "quorate.labels" . | nindent 4 }}
+    quorate/part: replica
 spec:
   selector:
     app.kubernetes.io/instance: {{ .Release.Name }}

@@ -78,6 +78,7 @@ fn add_events_of(
         StateChange::Index(row) => told.extend(index_dropped(state, row)),
         StateChange::Compaction(task) => told.extend(compaction_failed(command, task)),
         StateChange::Build(build) => told.extend(build_failed(state, command, build)),
+        StateChange::Members(row) => told.extend(super::members::replacements(state, row)),
         StateChange::Replicas(row) => super::replicas::add_events(state, row, told),
         StateChange::Action(number, _) => told.push(EventRow {
             id: i64::try_from(*number).unwrap_or(i64::MAX),

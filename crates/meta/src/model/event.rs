@@ -70,6 +70,7 @@ impl EventKind {
             | EventCode::ReplicaRemoved
             | EventCode::ReplicaSilent
             | EventCode::ReplicaReturned
+            | EventCode::ReplicaReplaced
             | EventCode::Outage => Self::Replica,
             EventCode::NodeCame | EventCode::NodeLeft | EventCode::NodeLost => Self::DataNode,
             EventCode::AlarmRaised | EventCode::AlarmWithdrawn => Self::Alarm,
@@ -116,6 +117,9 @@ impl EventRow {
             EventCode::ReplicaRemoved => format!("replica {id} at {name} was removed"),
             EventCode::ReplicaSilent => format!("replica {id} at {name} is not responding"),
             EventCode::ReplicaReturned => format!("replica {id} at {name} is responding again"),
+            EventCode::ReplicaReplaced => {
+                format!("replica {id} at {name} replaced replica {of}, which had lost its data")
+            }
             EventCode::Outage if text.is_empty() => {
                 format!("there was no leader for {}", format_duration(*count))
             }

@@ -8,6 +8,7 @@ quorate status
 quorate status --endpoints host1:13333 --tls-ca ca.pem --token-file reader.token
 quorate init --members host1:13334=host1:13333,host2:13334=host2:13333,host3:13334=host3:13333
 quorate member list
+quorate member apply --members host1:13334=host1:13333,host2:13334=host2:13333,host3:13334=host3:13333 --dry-run
 quorate member add host4:13334=host4:13333
 quorate member promote 4
 quorate member update 2 host5:13334=host5:13333

@@ -1,5 +1,9 @@
 //! `quorate member` and `quorate leader`: membership changes and leadership transfer.
 
+mod apply;
+mod observe;
+mod plan;
+
 use std::time::Duration;
 
 use quorate_rpc::channel::check_address;
@@ -26,6 +30,8 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(20);
 pub(crate) enum Command {
     /// List the replicas with their roles and applied indexes
     List,
+    /// Make the listed replicas the members: form the cluster, or add and remove members one at a time
+    Apply(apply::Args),
     /// Add a replica that was started with an empty data directory
     Add(AddArgs),
     /// Promote a learner to a voter once it has caught up
@@ -100,19 +106,21 @@ struct MemberView {
 }
 
 pub(crate) async fn run(context: &Context, command: Command) -> Result<CommandOutput, CliError> {
-    let client = context.client()?;
+    // Not for `apply`: errors are diagnosed for the endpoints of the first client, and it has its own.
+    let client = || context.client();
     match command {
-        Command::List => list(&client).await,
-        Command::Add(args) => add(&client, args).await,
+        Command::List => list(&client()?).await,
+        Command::Apply(args) => apply::run(context, args).await,
+        Command::Add(args) => add(&client()?, args).await,
         Command::Promote { node } => {
-            promote(&client, node).await?;
+            promote(&client()?, node).await?;
             CommandOutput::new(
                 &serde_json::json!({ "node_id": node, "voter": true }),
                 format!("node {node} is now a voter"),
             )
         }
         Command::Update { node, member } => {
-            update(&client, node, &member).await?;
+            update(&client()?, node, &member).await?;
             CommandOutput::new(
                 &serde_json::json!({ "node_id": node, "peer_address": member.0, "client_address": member.1 }),
                 format!(
@@ -122,7 +130,7 @@ pub(crate) async fn run(context: &Context, command: Command) -> Result<CommandOu
             )
         }
         Command::Relocate { members } => relocate(context, &members).await,
-        Command::Remove { node } => remove(&client, node).await,
+        Command::Remove { node } => remove(&client()?, node).await,
     }
 }
 

@@ -75,6 +75,8 @@ struct ReplicaView {
     ports: Vec<PortView>,
     /// Its connections to the other members; empty from older releases.
     peers: Vec<PeerView>,
+    /// Its quorate.cluster.autoReplace.
+    auto_replace: bool,
 }
 
 #[derive(Debug, Serialize)]
@@ -367,7 +369,10 @@ fn view_of(answers: Answers) -> ClusterView {
         .map(|(address, answer)| replica_view(address, answer, &best))
         .collect();
     replicas.sort_by(|a, b| (a.node_id, &a.client_address).cmp(&(b.node_id, &b.client_address)));
-    let remarks = replicas.iter().flat_map(|replica| remarks(replica, true));
+    let reason = reason.map(|reason| lost_quorum(&replicas).unwrap_or(reason));
+    let remarks = replicas
+        .iter()
+        .flat_map(|replica| remarks(replica, reason.is_none(), true));
     let attention = remarks.filter(|remark| remark.wants_action);
     let attention = attention.map(|remark| remark.text).collect();
     ClusterView {
@@ -415,8 +420,8 @@ struct Remark {
     wants_action: bool,
 }
 
-/// What is wrong with a replica. Without a leader, its health is left out: all replicas give the same reason.
-fn remarks(replica: &ReplicaView, is_serving: bool) -> Vec<Remark> {
+/// What is wrong with a replica. Without a leader, the text leaves out its health: all replicas give the same reason.
+fn remarks(replica: &ReplicaView, is_serving: bool, with_health: bool) -> Vec<Remark> {
     let address = &replica.client_address;
     // `--endpoints` may name others.
     let is_member = !replica.peer_address.is_empty();
@@ -434,14 +439,23 @@ fn remarks(replica: &ReplicaView, is_serving: bool) -> Vec<Remark> {
         }
         (None, _) if is_member && !replica.takes_part => {
             let node = replica.node_id;
-            let text = format!(
-                "{address} was node {node}, but its data directory is now empty: run `quorate member remove \
-                 {node}`, then add the replica again with `quorate member add`"
-            );
+            let remedy = match (is_serving, replica.auto_replace) {
+                // Without a quorum, no member can be removed.
+                (false, _) => String::new(),
+                (true, true) => {
+                    ": the leader replaces it, unless the alarm replacement-stopped says why not"
+                        .to_owned()
+                }
+                (true, false) => format!(
+                    ": run `quorate member remove {node}`, then add the replica again with `quorate member add`"
+                ),
+            };
+            let text =
+                format!("{address} was node {node}, but its data directory is now empty{remedy}");
             remarks.push(remark(text, true));
         }
         (None, "" | "ready") => {}
-        (None, health) if is_serving => {
+        (None, health) if with_health => {
             let passes = matches!(health, "starting" | "catching-up" | "stopping");
             let reason = &replica.health_reason;
             let text = format!("{address} is not ready: {health}: {reason}");
@@ -452,6 +466,23 @@ fn remarks(replica: &ReplicaView, is_serving: bool) -> Vec<Remark> {
     let alarms = replica.alarms.iter();
     remarks.extend(alarms.map(|alarm| remark(format!("{address}: {alarm}"), true)));
     remarks
+}
+
+/// The reason and the remedy, if so many voters have lost their data that the others are no quorum.
+fn lost_quorum(replicas: &[ReplicaView]) -> Option<String> {
+    let voters = || replicas.iter().filter(|replica| replica.voter);
+    let lost = voters().filter(|it| it.reachable && !it.takes_part).count();
+    let survivor = voters()
+        .filter(|it| it.takes_part)
+        .max_by_key(|it| (it.term, it.last_log_index))?;
+    let all = voters().count();
+    (lost > 0 && all - lost <= all / 2).then(|| {
+        format!(
+            "no-quorum: {lost} of {all} voters have lost their data, so no member can be replaced. Bring their volumes \
+             back, or stop {}, run `quorate recover` on it, start it, and add the others with `quorate member apply`",
+            survivor.client_address
+        )
+    })
 }
 
 /// Why the cluster does not serve, as far as the answers show.
@@ -512,6 +543,7 @@ fn replica_view(
         supported_feature_level: status.supported_feature_level,
         ports: status.ports.into_iter().map(port_view).collect(),
         peers: status.peers.into_iter().map(PeerView::of).collect(),
+        auto_replace: status.auto_replace,
     }
 }
 
@@ -647,7 +679,7 @@ fn text_of(view: &ClusterView) -> String {
     let remarks = view
         .replicas
         .iter()
-        .flat_map(|one| remarks(one, view.serving));
+        .flat_map(|one| remarks(one, view.serving, view.serving));
     for remark in remarks {
         text.push('\n');
         text.push_str(&remark.text);

@@ -24,8 +24,7 @@ use crate::machine::{AppliedEntry, Commit, StateMachine};
 use crate::runtime::run_blocking;
 use crate::snapshot::{SnapshotData, SnapshotExport, SnapshotOrigin};
 use crate::types::{
-    Entry, EntryPayload, LogId, Member, MemberId, Reply, SnapshotMeta, StoredMembership,
-    TypeConfig, payload_bytes,
+    Entry, EntryPayload, LogId, Reply, SnapshotMeta, StoredMembership, TypeConfig, payload_bytes,
 };
 
 /// Most entries one apply batch takes.
@@ -35,8 +34,7 @@ const BATCH_BYTES: usize = 4 << 20;
 /// Bytes of a batch that takes some milliseconds to apply.
 const LONG_BATCH_BYTES: usize = 256 << 10;
 
-type CommittedLeaderId = openraft::type_config::alias::CommittedLeaderIdOf<TypeConfig>;
-type StoreSnapshot = Snapshot<CommittedLeaderId, MemberId, Member, SnapshotData>;
+type StoreSnapshot = openraft::type_config::alias::SnapshotOf<TypeConfig, SnapshotData>;
 type Item = EntryResponder<TypeConfig>;
 
 fn hold<T>(lock: &Mutex<T>) -> MutexGuard<'_, T> {

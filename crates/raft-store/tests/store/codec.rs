@@ -105,7 +105,7 @@ proptest! {
         flag in any::<bool>(),
         to in any::<u64>(),
     ) {
-        let request = VoteRequest { vote, last_log_id, leadership_transfer: flag };
+        let request = VoteRequest { vote, last_log_id, leadership_transfer_from: flag.then_some(other) };
         prop_assert_eq!(decode_vote_request(&encode_vote_request(&request)).unwrap(), request);
         let response = VoteResponse { vote, vote_granted: flag, last_log_id };
         prop_assert_eq!(decode_vote_response(&encode_vote_response(&response)).unwrap(), response);

@@ -52,7 +52,7 @@ fn messages() -> Vec<Vec<u8>> {
         encode_vote_request(&VoteRequest {
             vote,
             last_log_id: at,
-            leadership_transfer: true,
+            leadership_transfer_from: Some(vote),
         })
         .to_vec(),
         encode_vote_response(&VoteResponse {

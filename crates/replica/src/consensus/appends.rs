@@ -59,6 +59,7 @@ impl Consensus {
                 Source::Known(matching) => Ok(Ok(matching)),
                 Source::Raft(vote) => {
                     let response = responses.next().await?;
+                    let response = response.map(|result| result.map_err(Into::into));
                     let Ok(Ok(matching)) = response else {
                         return Some((response, None));
                     };

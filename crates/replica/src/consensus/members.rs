@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use openraft::async_runtime::watch::WatchReceiver;
-use openraft::error::{ClientWriteError, MembershipError, RaftError};
+use openraft::error::{ClientWriteError, NodeNotFound, RaftError};
 use openraft::{ChangeMembers, Precondition, RaftMetrics};
 use quorate_raft_store::types::{EntryPayload, LogId, Membership, term_of};
 use quorate_raft_store::{Member, MemberId, TypeConfig};
@@ -64,6 +64,8 @@ pub enum MembershipChange {
     RemoveVoter(MemberId),
     /// Removes a member that has none.
     RemoveLearner(MemberId),
+    /// Removes the first member, and adds the second without a vote.
+    Replace(MemberId, MemberId, Member),
 }
 
 impl Consensus {
@@ -94,7 +96,8 @@ impl Consensus {
     /// Whether the membership applied here lacks `node` and is not older than `position`, term and index of the last
     /// entry that `node` has. Also returns the index of that membership.
     ///
-    /// An older membership proves nothing: a later entry in `node`'s log may have added it.
+    /// An older membership proves nothing, because a later entry in `node`'s log may have added it, unless this replica
+    /// leads and so has every such entry. A removed member can have received entries after the one that removed it.
     pub fn removed_since(&self, node: MemberId, position: (u64, u64)) -> (bool, u64) {
         let applied = self.store.applied().membership;
         let Some(log_id) = applied.log_id() else {
@@ -102,7 +105,9 @@ impl Consensus {
         };
         let is_member = applied.membership().get_node(&node).is_some();
         let is_newer = (term_of(log_id), log_id.index) >= position;
-        (!is_member && is_newer, log_id.index)
+        let leads = self.lease_runs() && self.term() >= position.0;
+        let is_unlisted = leads && self.members().iter().all(|(id, _)| *id != node);
+        (!is_member && (is_newer || is_unlisted), log_id.index)
     }
 
     /// The members as this leader sees them.
@@ -158,6 +163,11 @@ impl Consensus {
     /// `NotLeader`. `Refused`: Raft does not allow it. `Unknown`: it may still be committed.
     pub async fn change_members(&self, change: MembershipChange, timeout: Duration) -> Result<()> {
         let current = self.metrics().membership_config;
+        if let MembershipChange::Replace(old, ..) = &change
+            && current.membership().get_node(old).is_none()
+        {
+            return Err(refused(format!("node {old} is not a member")));
+        }
         let entries =
             entries(current.membership(), change).map_err(|error| refused(error.to_string()))?;
         let written = async {
@@ -397,7 +407,7 @@ fn voters(membership: &Membership) -> BTreeSet<MemberId> {
 fn entries(
     current: &Membership,
     change: MembershipChange,
-) -> std::result::Result<Vec<Membership>, MembershipError<MemberId>> {
+) -> std::result::Result<Vec<Membership>, NodeNotFound<MemberId>> {
     if current.get_joint_config().len() < 2 {
         return Ok(vec![changed(current, change)?]);
     }
@@ -424,7 +434,7 @@ fn members(membership: &Membership) -> BTreeMap<MemberId, Member> {
 fn changed(
     current: &Membership,
     change: MembershipChange,
-) -> std::result::Result<Membership, MembershipError<MemberId>> {
+) -> std::result::Result<Membership, NodeNotFound<MemberId>> {
     let mut voters = voters(current);
     let mut members = members(current);
     match change {
@@ -437,6 +447,11 @@ fn changed(
         MembershipChange::RemoveVoter(id) | MembershipChange::RemoveLearner(id) => {
             voters.remove(&id);
             members.remove(&id);
+        }
+        MembershipChange::Replace(old, new, member) => {
+            voters.remove(&old);
+            members.remove(&old);
+            members.insert(new, member);
         }
     }
     Membership::new(vec![voters], members)
@@ -508,6 +523,13 @@ mod tests {
             MembershipChange::RemoveVoter(MemberId(1)),
         );
         assert_eq!(written.unwrap(), [membership(&[&[2, 3]], &[4])]);
+        let replaced = membership(&[&[2, 3]], &[4]);
+        let successor = replaced.get_node(&MemberId(4)).unwrap().clone();
+        let written = entries(
+            &membership(&[&[1, 2, 3]], &[]),
+            MembershipChange::Replace(MemberId(1), MemberId(4), successor),
+        );
+        assert_eq!(written.unwrap(), [replaced]);
     }
 
     #[test]

@@ -35,9 +35,6 @@ pub struct ConsensusParts {
     pub log: LogStore,
     /// Its state.
     pub store: StateStore<MetaMachine>,
-    /// Whether a restarted leader resumes its old term, even if its log has lost entries. Only the simulation sets
-    /// this, to show what is lost then.
-    pub restores_leader: bool,
 }
 
 /// Why a Raft node does not start.
@@ -66,9 +63,7 @@ impl Consensus {
 
     async fn begin(start: ConsensusParts) -> std::result::Result<Self, StartError> {
         let ConsensusParts { store, .. } = start;
-        let mut settings = settings::openraft(&start.cluster_id, &start.settings);
-        settings.enable_leader_restore = Some(start.restores_leader);
-        let settings = settings
+        let settings = settings::openraft(&start.cluster_id, &start.settings)
             .validate()
             .map_err(|error| StartError::Settings(error.to_string()))?;
         let network = start.network.with_transfers(store.transfers());
@@ -132,7 +127,7 @@ impl Consensus {
         let wait = self.raft.wait(Some(timeout));
         let known = wait.metrics(|metrics| metrics.current_leader.is_some(), "a first leader");
         let known = known.await.map(drop);
-        known.map_err(|error| ConsensusError::NotReady(error.to_string()))
+        known.map_err(|error| ConsensusError::NotReady(super::wait_failure(error)))
     }
 
     /// Waits until another member leads. Returns whether one does in time.

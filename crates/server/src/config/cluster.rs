@@ -1,4 +1,4 @@
-//! Settings for static bootstrap.
+//! Settings for forming a cluster and changing its members.
 
 use super::ConfigError;
 
@@ -17,6 +17,10 @@ pub struct InitialCluster {
     pub has_etcd_ids: bool,
     /// The number of learners from which the etcd API adds no more.
     pub learners_max: usize,
+    /// Whether a member that has lost its data directory is replaced automatically.
+    pub auto_replace: bool,
+    /// How often the member at one address is replaced in 24 h.
+    pub replacements_max: usize,
 }
 
 impl Default for InitialCluster {
@@ -28,6 +32,8 @@ impl Default for InitialCluster {
             force_new: false,
             has_etcd_ids: false,
             learners_max: 1,
+            auto_replace: false,
+            replacements_max: 3,
         }
     }
 }

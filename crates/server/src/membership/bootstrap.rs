@@ -53,6 +53,9 @@ pub(crate) async fn init(host: &Arc<Host>, mut members: Vec<Replica>) -> Result<
             host.identity().map_or(String::new(), |own| own.cluster_id)
         )));
     }
+    if let Some(cluster) = host.removed_from() {
+        return Err(has_data(&own_peer, &cluster));
+    }
     let known_id = host.identity().map(|own| own.cluster_id);
     let level = probe_members(host, &members, own, known_id.is_none()).await?;
     if known_id.is_none()
@@ -205,6 +208,9 @@ async fn probe_members(
                 member.peer_address, hello.cluster_id
             )));
         }
+        if !hello.removed_from.is_empty() {
+            return Err(has_data(&member.peer_address, &hello.removed_from));
+        }
         if !hello.backup_obstacle.is_empty() {
             let status = Status::failed_precondition(hello.backup_obstacle);
             return Err(with_addr(&member.peer_address, &status));
@@ -232,6 +238,13 @@ async fn join(host: &Host, address: &str, request: &JoinRequest) -> Result<(), S
         tracing::info!(member = address, %status, "member has not joined yet; retrying");
         tokio::time::sleep(JOIN_PAUSE).await;
     }
+}
+
+fn has_data(address: &str, cluster: &str) -> Status {
+    Status::failed_precondition(format!(
+        "the replica at {address} has data of cluster {cluster}, from which it was removed; start that cluster's \
+         members, or empty the replica's data directory"
+    ))
 }
 
 fn with_addr(address: &str, status: &Status) -> Status {

@@ -4,7 +4,9 @@
 use std::time::Duration;
 
 use futures::future::join_all;
-use quorate_rpc::proto::quorate::peer::StandingRequest;
+use quorate_rpc::peer;
+use quorate_rpc::proto::quorate::peer::{Route, StandingRequest, StandingResponse};
+use tonic::Status;
 
 use crate::replica::Replica;
 use crate::replica::host::Host;
@@ -24,16 +26,21 @@ pub(crate) async fn wait_removed(host: &Host) -> String {
         if replica.leaderless_for() < SILENCE {
             continue;
         }
-        let Some(index) = query_removal(replica).await else {
+        let Some(index) = query_removal(host, replica).await else {
             continue;
         };
         let own = replica.identity();
+        let remedy = match host.config().initial_cluster.auto_replace {
+            true => "start it again".to_owned(),
+            false => format!(
+                "start it with an empty directory instead of {}",
+                host.data_dir().path().display()
+            ),
+        };
         let reason = format!(
             "node {} was removed from cluster {} (log index {index}) and no longer serves requests; to rejoin as a \
-             new node, start it with an empty directory instead of {} and add it with `quorate member add`",
-            own.node_id,
-            own.cluster_id,
-            host.data_dir().path().display()
+             new node, {remedy} and add it with `quorate member add`",
+            own.node_id, own.cluster_id
         );
         markers::REMOVED.write_reason(host.data_dir(), &reason);
         return reason;
@@ -41,7 +48,7 @@ pub(crate) async fn wait_removed(host: &Host) -> String {
 }
 
 /// The log index of the membership that excludes this member, if any peer reports one.
-async fn query_removal(replica: &Replica) -> Option<u64> {
+async fn query_removal(host: &Host, replica: &Replica) -> Option<u64> {
     let (last_log_term, last_log_index) = replica.consensus().last_log();
     let request = StandingRequest {
         route: None,
@@ -49,11 +56,36 @@ async fn query_removal(replica: &Replica) -> Option<u64> {
         last_log_index,
     };
     let peers = replica.links().peers().into_values();
-    let queries = peers.map(async |peer| peer.link()?.standing(request.clone(), RPC_TIMEOUT).await);
+    let queries = peers.map(async |peer| match peer.link() {
+        Ok(link) => link.standing(request.clone(), RPC_TIMEOUT).await,
+        Err(_) => ask_successor(host, replica, peer.address(), request.clone()).await,
+    });
     let responses = join_all(queries).await;
     responses
         .into_iter()
         .flatten()
         .find(|response| response.removed)
         .map(|response| response.membership_index)
+}
+
+/// Asks the replica that is at a member's address now. It may have replaced that member while this one was down.
+async fn ask_successor(
+    host: &Host,
+    replica: &Replica,
+    address: &str,
+    mut request: StandingRequest,
+) -> Result<StandingResponse, Status> {
+    let (hello, own) = (
+        peer::hello(address, host.options(), RPC_TIMEOUT).await?,
+        replica.identity(),
+    );
+    if hello.cluster_id != own.cluster_id {
+        return Err(Status::unavailable("it is not a member of this cluster"));
+    }
+    request.route = Some(Route {
+        cluster_id: hello.cluster_id,
+        from: own.node_id.0,
+        to: hello.node_id,
+    });
+    peer::standing(address, request, host.options(), RPC_TIMEOUT).await
 }

@@ -29,12 +29,28 @@ pub(crate) fn health(host: &Host) -> HealthReport {
 /// This replica's health without the alarms, which need the state lock. Ignores whether the ports are open yet.
 pub(crate) fn health_without_alarms(host: &Host) -> HealthReport {
     let mut report = report(facts(host));
-    if report.condition == Condition::WaitingForInit
-        && !host.config().initial_cluster.members.is_empty()
-    {
-        report.reason = host.bootstrap_obstacle();
+    if report.condition == Condition::WaitingForInit {
+        report.reason = waiting_reason(host).unwrap_or(report.reason);
     }
     report
+}
+
+/// Why a replica is in no cluster, if its settings or its data directory say more than that.
+fn waiting_reason(host: &Host) -> Option<String> {
+    let settings = &host.config().initial_cluster;
+    if let Some(cluster) = host.removed_from() {
+        return Some(format!(
+            "this replica was removed from cluster {cluster}; `quorate member apply` adds it again"
+        ));
+    }
+    if !settings.members.is_empty() {
+        return Some(host.bootstrap_obstacle());
+    }
+    settings.auto_replace.then(|| {
+        "this replica has no data. If it was a member, the leader adds it again while the others have a quorum. \
+         Otherwise `quorate member apply` adds it, or forms the cluster"
+            .to_owned()
+    })
 }
 
 /// Builds the `Status` response from this replica's local view.
@@ -51,6 +67,8 @@ pub(crate) fn status(host: &Host) -> StatusResponse {
     if health.condition == Condition::WaitingForInit {
         status.role = "waiting for init".into();
     }
+    status.removed_from = host.removed_from().unwrap_or_default();
+    status.auto_replace = host.config().initial_cluster.auto_replace;
     status.health = health.condition.name().into();
     status.alarms = health.alarm_lines();
     status.health_reason = health.reason;

@@ -13,7 +13,7 @@ use super::{
     Monitor, backup, data, disk_space, disturbances, level, log, network, objects, peers,
     replica_events, scrape, settings, space, steer,
 };
-use crate::membership::{announced, attributes, existing_backup};
+use crate::membership::{announced, attributes, existing_backup, replacement};
 use crate::replica::host::Host;
 use crate::replica::{Replica, lost_entries, resolved_peers};
 
@@ -57,6 +57,7 @@ pub(crate) async fn run(monitor: &Arc<Monitor>) -> String {
         it = run_restarting("disturbances", || disturbances::watch(monitor, replica)) => never(it),
         it = run_restarting("member-attributes", || attributes::publish(members, replica)) => never(it),
         it = run_restarting("announced-members", || announced::complete(members, replica)) => never(it),
+        it = run_restarting("member-replacement", || replacement::watch(members, replica)) => never(it),
         it = run_restarting("leader-changes", || scrape::count_leader_changes(replica)) => never(it),
         it = run_restarting("resolved-peers", || resolved_peers::keep_current(directory, replica.links())) => never(it),
         it = run_restarting("disk-space", || space::watch(monitor, replica)) => never(it),

@@ -54,7 +54,14 @@ impl PortContext {
             gate: gate.clone(),
         };
         let calls = &host.config().calls;
-        let memory = usize::try_from(calls.memory).unwrap_or(usize::MAX);
+        let memory = calls.memory_within(quorate_runtime::memory::limit_bytes());
+        if memory < calls.memory {
+            tracing::info!(
+                "quorate.calls.memory is {} MiB, because of the container's memory limit",
+                memory >> 20
+            );
+        }
+        let memory = usize::try_from(memory).unwrap_or(usize::MAX);
         let budget = CallBudget::new(memory, "quorate.calls.memory", calls.stall_timeout);
         let links = Arc::new(LeaderLinks::new(host.clone()));
         let auditor = Arc::new(trail.clone());

@@ -308,6 +308,11 @@ impl Peer for PeerService {
             initial_cluster: self.host.config().initial_cluster.description(),
             attributes: Some(self.host.config().attributes()),
             backup_obstacle: backup_obstacle.unwrap_or_default(),
+            replaces_at: match self.host.config().initial_cluster.auto_replace {
+                true => self.host.config().peer_addr(),
+                false => String::new(),
+            },
+            removed_from: self.host.removed_from().unwrap_or_default(),
         }))
     }
 

@@ -16,7 +16,7 @@ use quorate_runtime::Opaque;
 use tokio::sync::{Mutex, SetOnce};
 use tonic::Status;
 
-use super::{Replica, etcd_guard, markers};
+use super::{Replica, etcd_guard, markers, removed_files};
 use crate::ServerError;
 use crate::config::tls::PortSecurity;
 use crate::config::{Config, Running};
@@ -43,6 +43,9 @@ pub struct Host {
 struct Readiness {
     is_stopping: AtomicBool,
     is_etcd_port_open: AtomicBool,
+    /// Whether the data directory has the files of a removed member, which stay until this replica joins again.
+    is_removed: AtomicBool,
+
     /// Why the initial cluster has not been formed yet.
     bootstrap_obstacle: parking_lot::Mutex<String>,
 }
@@ -57,7 +60,15 @@ impl Host {
     ) -> Result<Arc<Self>, ServerError> {
         let security = PortSecurity::load(&config)?;
         let data_dir = DataDir::open(&config.data_dir)?;
-        markers::check(&data_dir)?;
+        let is_removed = config.initial_cluster.auto_replace && markers::REMOVED.is_set(&data_dir);
+        if is_removed {
+            tracing::warn!(
+                "the data directory is that of a removed member; waiting to be added again"
+            );
+        } else {
+            markers::REMOVED.refuse(&data_dir)?;
+            markers::OUT_OF_SERVICE.refuse(&data_dir)?;
+        }
         Ok(Arc::new(Self {
             config,
             settings,
@@ -67,10 +78,12 @@ impl Host {
             files,
             replica: SetOnce::new(),
             joining: Mutex::new(()),
+
             alarms: Arc::default(),
             readiness: Readiness {
                 is_stopping: AtomicBool::new(false),
                 is_etcd_port_open: AtomicBool::new(false),
+                is_removed: AtomicBool::new(is_removed),
                 bootstrap_obstacle: "forming the initial cluster".to_owned().into(),
             },
         }))
@@ -93,7 +106,7 @@ impl Host {
         if self.replica.initialized() {
             return Ok(());
         }
-        let Some(identity) = self.data_dir.identity() else {
+        let Some(identity) = self.identity() else {
             return Ok(());
         };
         etcd_guard::block_etcd(self.data_dir.path());
@@ -233,9 +246,46 @@ impl Host {
         !self.config.has_etcd_port() || self.readiness.is_etcd_port_open.load(Ordering::Relaxed)
     }
 
-    /// The cluster ID and node ID stored in the data directory, if any.
+    /// The cluster ID and node ID stored in the data directory, unless they are those of a removed member.
     pub(crate) fn identity(&self) -> Option<DataDirIdentity> {
-        self.data_dir.identity()
+        let is_removed = self.readiness.is_removed.load(Ordering::Acquire);
+        self.data_dir.identity().filter(|_| !is_removed)
+    }
+
+    /// The cluster from which the member in the data directory was removed, if it was.
+    pub(crate) fn removed_from(&self) -> Option<String> {
+        let identity = self.data_dir.identity();
+        let is_removed = self.readiness.is_removed.load(Ordering::Acquire);
+        identity.filter(|_| is_removed).map(|own| own.cluster_id)
+    }
+
+    /// Sets the files of a removed member aside, if there are any, and only for its own cluster.
+    fn make_room(&self, cluster_id: &str) -> Result<(), Status> {
+        if !self.readiness.is_removed.load(Ordering::Acquire) {
+            return Ok(());
+        }
+        let directory = self.data_dir.path();
+        if let Some(own) = self.removed_from().filter(|own| own != cluster_id) {
+            return Err(Status::failed_precondition(format!(
+                "this replica has data of cluster {own}, from which it was removed; to join another cluster, empty {}",
+                directory.display()
+            )));
+        }
+        let failed = |error: String| {
+            Status::internal(format!("cannot move the removed member's files: {error}"))
+        };
+        let aside =
+            quorate_raft_store::runtime::run_blocking(|| removed_files::set_aside(directory));
+        let aside = aside.map_err(|error| failed(error.to_string()))?;
+        self.data_dir
+            .reload()
+            .map_err(|error| failed(error.to_string()))?;
+        self.readiness.is_removed.store(false, Ordering::Release);
+        tracing::warn!(
+            "moved the removed member's files to {}, which can be deleted",
+            aside.display()
+        );
+        Ok(())
     }
 
     /// The replica, or the error for a request that needs one.
@@ -254,6 +304,7 @@ impl Host {
         let (cluster_id, node_id) = (&request.cluster_id, MemberId(request.node_id));
         {
             let _joining = self.joining.lock().await;
+            self.make_room(cluster_id)?;
             match self.data_dir.identity() {
                 Some(own) if own.cluster_id == *cluster_id && own.node_id == node_id => {}
                 Some(own) => {

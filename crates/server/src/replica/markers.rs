@@ -39,6 +39,11 @@ impl Marker {
         }
     }
 
+    /// Whether the directory has this marker.
+    pub(crate) fn is_set(&self, data_dir: &DataDir) -> bool {
+        data_dir.path().join(self.file).exists()
+    }
+
     /// Fails if the directory has this marker.
     pub(crate) fn refuse(&self, data_dir: &DataDir) -> Result<(), ServerError> {
         let path = data_dir.path().join(self.file);
@@ -51,10 +56,4 @@ impl Marker {
             ))),
         }
     }
-}
-
-/// Fails with the recorded reason if the data directory has any marker.
-pub(crate) fn check(data_dir: &DataDir) -> Result<(), ServerError> {
-    REMOVED.refuse(data_dir)?;
-    OUT_OF_SERVICE.refuse(data_dir)
 }

@@ -151,6 +151,7 @@ impl Rig {
                     begun.told
                 }))
             }
+            Act::Wipe(replica, _) => Ok(self.replaced(*replica, begun).await),
             Act::Lag(replica) => {
                 let member = self.cluster.member(*replica);
                 let installed = until_within(BACK_TIMEOUT, "a snapshot", async || {

@@ -60,6 +60,7 @@ impl Rig {
                 }
             }
             Act::Rolling => self.roll().await?,
+            Act::Wipe(replica, delay) => self.wipe(*replica, *delay).await?,
             Act::Lag(replica) => self.leave_behind(*replica).await?,
             Act::Transfer => match self.cluster.cli(&["leader", "transfer"]).await {
                 Ok(printed) => Ongoing::proved(printed.trim().to_owned()),

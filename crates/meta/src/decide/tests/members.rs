@@ -39,3 +39,34 @@ fn attributes_are_replaced_as_a_whole_and_survive_a_restart() {
     let names = state.member_attributes().iter().map(|member| &member.name);
     assert_eq!(names.collect::<Vec<_>>(), ["b", "c"]);
 }
+
+#[test]
+fn a_replacement_is_an_event_only_once_the_predecessor_has_left() {
+    let mut store = Store::new();
+    store.done(raise(MEMBER_ATTRIBUTES));
+    let mut replacements = |members: &[(u64, u64)]| {
+        let members = members
+            .iter()
+            .map(|(node_id, replaces)| pb::MemberAttributes {
+                node_id: *node_id,
+                replaces: *replaces,
+                ..Default::default()
+            });
+        let members = Some(pb::MembersRow {
+            members: members.collect(),
+        });
+        store.done(Command::PublishMembers(pb::PublishMembers { members }));
+        let state = store.reloaded();
+        let events = state.events_of(crate::model::EventKind::Replica);
+        events.map(|(_, row)| (row.id, row.of)).collect::<Vec<_>>()
+    };
+    assert_eq!(replacements(&[(1, 0), (2, 0), (7, 2)]), []);
+    assert_eq!(
+        replacements(&[(1, 0), (2, 0)]),
+        [],
+        "the attempt has failed"
+    );
+    assert_eq!(replacements(&[(1, 0), (2, 0), (8, 2)]), []);
+    assert_eq!(replacements(&[(1, 0), (8, 2)]), [(8, 2)]);
+    assert_eq!(replacements(&[(8, 2)]), [(8, 2)]);
+}

@@ -108,10 +108,10 @@ impl Consensus {
                 Some(Some((_, response))) if response.vote.leader_id.term() > term => {
                     // Catch up with that term, as openraft does after a rejection. Otherwise the member with the
                     // longest log could be rejected for its term for ever.
-                    let mut vote = response.vote;
-                    vote.committed = false;
-                    if *vote.leader_id.node_id() != self.node_id() {
-                        self.store_vote(Request::new(vote, last)).await?;
+                    let mut later = response.vote;
+                    later.committed = false;
+                    if *later.leader_id.node_id() != self.node_id() {
+                        self.store_vote(Request::new(later, last), vote).await?;
                     }
                     return Ok(None);
                 }
@@ -167,7 +167,7 @@ impl Consensus {
     pub(in crate::consensus) async fn answer_vote(&self, request: Request) -> Result<Response> {
         let (vote, last) = self.position().await?;
         if vote.committed
-            && !request.leadership_transfer
+            && request.leadership_transfer_from.is_none()
             && self.is_committed_elsewhere(&request, &vote)
         {
             return Ok(Response::new(vote, last, false));
@@ -179,7 +179,7 @@ impl Consensus {
             state.timer.reset(Instant::now());
         }
         let own_candidacy = Vote::new(request.vote.leader_id.term(), self.node_id());
-        let response = self.store_vote(request).await?;
+        let response = self.store_vote(request, vote).await?;
         if response.vote == own_candidacy {
             let mut state = self.election.state.lock();
             let timing = state.timing;
@@ -191,9 +191,10 @@ impl Consensus {
         Ok(response)
     }
 
-    /// Lets openraft decide on a vote, by term and log alone: the flag disables its vote lease.
-    async fn store_vote(&self, mut request: Request) -> Result<Response> {
-        request.leadership_transfer = true;
+    /// Lets openraft decide on a vote, by term and log alone: a transfer from the `current` vote bypasses its vote
+    /// lease. If another leader was elected meanwhile, it rejects the request.
+    async fn store_vote(&self, mut request: Request, current: Vote) -> Result<Response> {
+        request.leadership_transfer_from = Some(current);
         self.raft.vote(request).await.map_err(|error| match error {
             openraft::error::RaftError::Fatal(fatal) => fatal,
             openraft::error::RaftError::APIError(never) => match never {},

@@ -54,6 +54,20 @@ pub(super) static KEYS: &[Key] = &[
         "number of learners from which MemberAdd rejects another"
     ),
     key!(
+        "quorate.cluster.autoReplace",
+        AfterRestart,
+        Switch,
+        initial_cluster.auto_replace,
+        "replaces a member that has lost its data directory, under a new ID, and lets a removed member wait to be added again; set it on all replicas"
+    ),
+    key!(
+        "quorate.cluster.replacementsMax",
+        AfterRestart,
+        count(1..=1000),
+        initial_cluster.replacements_max,
+        "automatic replacements of the member at one address within 24 h"
+    ),
+    key!(
         "quorate.cluster.ignoreBackup",
         AfterRestart,
         Switch,

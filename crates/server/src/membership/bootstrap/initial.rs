@@ -48,6 +48,11 @@ async fn attempt(host: &Arc<Host>) -> Result<(), String> {
         // A replica that has an identity has already been added, and is only waiting for the log.
         return match host.identity() {
             Some(_) => Ok(()),
+            None if initial.auto_replace => Err(format!(
+                "cluster {} already exists; waiting for its leader to add this replica. That happens automatically if it \
+                 was a member and the others have a quorum; see `quorate status --endpoints {}`",
+                member.cluster_id, member.client_address,
+            )),
             None => Err(format!(
                 "cluster {cluster} already exists, and this replica's data directory is empty. To rejoin, remove its old \
                  ID, if it has one, with `quorate member remove ID --endpoints {at}` (see `member list`), then run `quorate member add \

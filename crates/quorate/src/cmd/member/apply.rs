@@ -1,0 +1,303 @@
+//! `quorate member apply`: observes the replicas and makes the next change, until they are the listed members. It keeps
+//! no state, so it can be interrupted and repeated.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use quorate_rpc::Client;
+use quorate_rpc::proto::quorate::admin::{
+    AddMemberRequest, InitRequest, PromoteMemberRequest, RemoveMemberRequest,
+    TransferLeaderRequest, UpdateMemberRequest,
+};
+use quorate_runtime::stderr::tell;
+use serde::Serialize;
+use tokio::time::Instant;
+use tonic::{Code, Status};
+
+use super::observe::observe;
+use super::plan::{Change, Desired, Step, forecast, next_step};
+use super::{CALL_TIMEOUT, parse};
+use crate::answer::CommandOutput;
+use crate::cmd::status::is_rejection;
+use crate::cmd::{admin, refused, within};
+use crate::context::{Context, DEFAULT_ENDPOINT};
+use crate::error::{CliError, Exit};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// A wait is reported once it has lasted this long, and a changed reason at most this often.
+const NOTICE_DELAY: Duration = Duration::from_secs(2);
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Args {
+    /// Peer address and client address of each replica that should be a voter; all other members are removed
+    #[arg(long, required = true, value_delimiter = ',', value_name = "PEER=CLIENT,…", value_parser = parse)]
+    members: Vec<(String, String)>,
+    /// Show the changes without making them
+    #[arg(long)]
+    dry_run: bool,
+    /// Only remove the members that are not listed; do not form the cluster or add members
+    #[arg(long)]
+    remove_only: bool,
+    /// With --remove-only: succeed if there is no leader, unless a replica knows a member to remove
+    #[arg(long, requires = "remove_only")]
+    skip_if_down: bool,
+    /// How long to wait for replicas to start and catch up: seconds, or a duration such as 30m
+    #[arg(long, default_value_t = 600, value_parser = crate::cli::duration::seconds(1..=u64::MAX))]
+    wait_timeout: u64,
+}
+
+#[derive(Debug, Serialize)]
+struct Report {
+    dry_run: bool,
+    /// "done", "skipped" or "waiting".
+    outcome: &'static str,
+    /// The changes that were made, or would be.
+    changes: Vec<ChangeView>,
+    waiting_for: Option<String>,
+}
+
+#[derive(Debug, Serialize)]
+struct ChangeView {
+    action: &'static str,
+    peer_address: Option<String>,
+    description: String,
+}
+
+fn view_of(change: &Change) -> ChangeView {
+    let (action, replica, before, after) = match change {
+        Change::Form => ("form", None, "form the cluster", ""),
+        Change::AddLearner(it) => ("add", Some(it), "add ", " as a learner"),
+        Change::Promote(it) => ("promote", Some(it), "promote ", " to a voter"),
+        Change::Update(it) => ("update", Some(it), "record that a member has moved to ", ""),
+        Change::TransferLeader(it) => ("transfer", Some(it), "transfer leadership to ", ""),
+        Change::Remove(it) => ("remove", Some(it), "remove ", ""),
+        Change::RemoveLost(it) => ("remove", Some(it), "remove ", ", which has lost its data"),
+    };
+    let peer_address = replica.map(|it| it.peer_address.clone());
+    let description = format!(
+        "{before}{}{after}",
+        peer_address.as_deref().unwrap_or_default()
+    );
+    ChangeView {
+        action,
+        peer_address,
+        description,
+    }
+}
+
+pub(super) async fn run(context: &Context, args: Args) -> Result<CommandOutput, CliError> {
+    let mut seen = BTreeSet::new();
+    let mut all = args
+        .members
+        .iter()
+        .flat_map(|(peer, client)| [peer, client]);
+    if let Some(twice) = all.find(|address| !seen.insert(*address)) {
+        return Err(CliError::usage(format!("--members lists {twice} twice")));
+    }
+    let mut members = args.members.clone();
+    members.sort();
+    let listed: Vec<String> = members.iter().map(|(_, client)| client.clone()).collect();
+    let client = context
+        .with_endpoints_from("--members", listed.clone())
+        .client()?;
+    // The default endpoint may be an unrelated local cluster.
+    let given = context
+        .endpoints()
+        .iter()
+        .filter(|address| *address != DEFAULT_ENDPOINT);
+    let addresses = listed.into_iter().chain(given.cloned()).collect();
+    let desired = Desired {
+        members,
+        remove_only: args.remove_only,
+        skip_if_down: args.skip_if_down,
+    };
+    let (changes, last) = match args.dry_run {
+        true => forecast(&desired, observe(&client, &addresses).await?),
+        false => {
+            converge(
+                &client,
+                &desired,
+                &addresses,
+                Duration::from_secs(args.wait_timeout),
+            )
+            .await?
+        }
+    };
+    report(&desired, args.dry_run, &changes, last)
+}
+
+/// Makes changes until none is left or `timeout` is over. Returns them, and the step that follows.
+async fn converge(
+    client: &Client,
+    desired: &Desired,
+    addresses: &BTreeSet<String>,
+    timeout: Duration,
+) -> Result<(Vec<Change>, Step), CliError> {
+    let (began, mut changes, mut previous) = (Instant::now(), Vec::new(), None);
+    let (mut announced, mut reported, mut reported_at) = (None, String::new(), began);
+    loop {
+        let step = next_step(desired, &observe(client, addresses).await?);
+        let is_repeated = previous.replace(step.clone()).as_ref() == Some(&step);
+        let reason = match step {
+            // The replicas respond at different moments, so one that has just joined can look empty once.
+            Step::Change(_, Change::RemoveLost(lost)) if !is_repeated => {
+                format!("{} to confirm that it has no data", lost.client_address)
+            }
+            Step::Change(at, change) => {
+                let description = view_of(&change).description;
+                if announced.replace(change.clone()).as_ref() != Some(&change) {
+                    tell!("next: {description}");
+                    reported_at = Instant::now();
+                }
+                match send(client, desired, &at, &change).await {
+                    Ok(()) if changes.last() != Some(&change) => {
+                        changes.push(change);
+                        continue;
+                    }
+                    Ok(()) => "the leader to report the change".to_owned(),
+                    Err(status)
+                        if is_rejection(&status) || status.code() == Code::InvalidArgument =>
+                    {
+                        return Err(refused(status).context(format!("cannot {description}")));
+                    }
+                    Err(status) => format!("{at} to {description} ({})", status.message()),
+                }
+            }
+            Step::Wait(reason) => reason,
+            last => return Ok((changes, last)),
+        };
+        if began.elapsed() >= timeout {
+            return Ok((changes, Step::Wait(reason)));
+        }
+        if reason != reported && reported_at.elapsed() >= NOTICE_DELAY {
+            tell!("waiting for {reason}");
+            (reported, reported_at) = (reason, Instant::now());
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Sends a change once. After a failure, the next observation shows what remains to be done.
+async fn send(client: &Client, desired: &Desired, at: &str, change: &Change) -> Result<(), Status> {
+    let sending = async {
+        let channel = client.channel_to(at).await;
+        let mut replica = admin(channel.map_err(|error| Status::unavailable(error.to_string()))?);
+        match change.clone() {
+            Change::Form => {
+                let request = InitRequest {
+                    members: desired.replicas(),
+                };
+                replica.init(within(request, CALL_TIMEOUT)).await.map(drop)
+            }
+            Change::AddLearner(it) => {
+                let request = AddMemberRequest {
+                    peer_address: it.peer_address,
+                    client_address: it.client_address,
+                    promote: false,
+                };
+                replica
+                    .add_member(within(request, CALL_TIMEOUT))
+                    .await
+                    .map(drop)
+            }
+            Change::Promote(it) => {
+                let request = PromoteMemberRequest {
+                    node_id: it.node_id,
+                };
+                replica
+                    .promote_member(within(request, CALL_TIMEOUT))
+                    .await
+                    .map(drop)
+            }
+            Change::Update(it) => {
+                let request = UpdateMemberRequest {
+                    node_id: it.node_id,
+                    peer_address: it.peer_address,
+                    client_address: it.client_address,
+                };
+                replica
+                    .update_member(within(request, CALL_TIMEOUT))
+                    .await
+                    .map(drop)
+            }
+            Change::TransferLeader(it) => {
+                let request = TransferLeaderRequest {
+                    node_id: it.node_id,
+                };
+                replica
+                    .transfer_leader(within(request, CALL_TIMEOUT))
+                    .await
+                    .map(drop)
+            }
+            Change::Remove(it) | Change::RemoveLost(it) => {
+                let request = RemoveMemberRequest {
+                    node_id: it.node_id,
+                };
+                replica
+                    .remove_member(within(request, CALL_TIMEOUT))
+                    .await
+                    .map(drop)
+            }
+        }
+    };
+    let late = |_| Status::deadline_exceeded(format!("no response within {CALL_TIMEOUT:?}"));
+    tokio::time::timeout(CALL_TIMEOUT, sending)
+        .await
+        .map_err(late)?
+}
+
+fn report(
+    desired: &Desired,
+    dry_run: bool,
+    changes: &[Change],
+    last: Step,
+) -> Result<CommandOutput, CliError> {
+    let changes: Vec<ChangeView> = changes.iter().map(view_of).collect();
+    let is_forecast = dry_run && !changes.is_empty();
+    let (outcome, waiting_for, summary) = match last {
+        Step::Reject(reason) => return Err(CliError::failed(anyhow::Error::msg(reason))),
+        Step::Skip => (
+            "skipped",
+            None,
+            "there is no leader; the members were neither checked nor changed".to_owned(),
+        ),
+        Step::Wait(reason) if dry_run => (
+            "waiting",
+            Some(reason.clone()),
+            format!("would wait for {reason}"),
+        ),
+        Step::Wait(reason) => {
+            let summary = format!("timed out waiting for {reason}; repeat the command to continue");
+            ("waiting", Some(reason), summary)
+        }
+        _ if is_forecast => ("done", None, "nothing was changed (--dry-run)".to_owned()),
+        _ if desired.remove_only => (
+            "done",
+            None,
+            "there is no member other than the listed ones".to_owned(),
+        ),
+        _ => (
+            "done",
+            None,
+            format!(
+                "the members are as listed; voters: {}",
+                desired.members.len()
+            ),
+        ),
+    };
+    // Changes that were made have been printed one by one.
+    let forecast = changes.iter().filter(|_| dry_run);
+    let lines = forecast.map(|change| format!("would {}", change.description));
+    let text = lines.chain([summary]).collect::<Vec<_>>().join("\n");
+    let is_complete = waiting_for.is_none();
+    let output = CommandOutput::new(
+        &Report {
+            dry_run,
+            outcome,
+            changes,
+            waiting_for,
+        },
+        text,
+    )?;
+    Ok(output.exit_unless(is_complete, Exit::Unavailable))
+}

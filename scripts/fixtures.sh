@@ -91,7 +91,7 @@ for setting in json.load(sys.stdin):
 commands() {
     local help below
     help=$("$QUORATE" "$@" --help)
-    below=$(printf '%s\n' "$help" | sed -n '/^Usage:/,/^Options:/s/^  \([a-z][a-z-]*\) .*/\1/p' | grep -vx help || true)
+    below=$(printf '%s\n' "$help" | sed -n '/^Usage:/,/^Options:/s/^  \([a-z][a-z-]*\) .*/\1/p' | grep -vx -e help -e quorate || true)
     printf '%s:%s\n' "$*" "$(printf '%s\n' "$help" | sed -n 's/^  *\(-[a-zA-Z], \)\{0,1\}\(--[a-z0-9-]*\).*/ \2/p' |
         sort -u | tr -d '\n')"
     for name in $below; do commands "$@" "$name"; done

@@ -50,7 +50,7 @@ def instructions(target):
     """The instructions of a stage of the Dockerfile, after those of its base. The default is the last stage."""
     with open(DOCKERFILE) as file:
         lines = re.findall(r"(?m)^([A-Z]+) (.*)", file.read().replace("\\\n", ""))
-    stages = {}
+    stages, stage = {}, []
     for keyword, text in lines:
         if keyword == "FROM":
             stage = stages[text.split()[-1]] = list(stages.get(text.split()[0], []))

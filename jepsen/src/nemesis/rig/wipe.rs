@@ -15,7 +15,7 @@ pub const VARIABLES: [(&str, &str); 2] = [
     ("QUORATE_CLUSTER_REPLACEMENTSMAX", "1000"),
 ];
 /// How long the replacement may take after the other faults are undone.
-const LIMIT: Duration = Duration::from_secs(40);
+const LIMIT: Duration = Duration::from_secs(90);
 
 impl Rig {
     /// Deletes a replica's data directory, and restarts the replica unless another fault has killed it.

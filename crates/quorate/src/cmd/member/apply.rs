@@ -22,6 +22,7 @@ use crate::cmd::status::is_rejection;
 use crate::cmd::{admin, refused, within};
 use crate::context::{Context, DEFAULT_ENDPOINT};
 use crate::error::{CliError, Exit};
+use crate::shutdown;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// A wait is reported once it has lasted this long, and a changed reason at most this often.
@@ -42,7 +43,7 @@ pub(crate) struct Args {
     #[arg(long, requires = "remove_only")]
     skip_if_down: bool,
     /// How long to wait for replicas to start and catch up: seconds, or a duration such as 30m
-    #[arg(long, default_value_t = 600, value_parser = crate::cli::duration::seconds(1..=u64::MAX))]
+    #[arg(long, default_value_t = 600, value_name = "SECONDS", value_parser = crate::cli::duration::seconds(1..=u64::MAX))]
     wait_timeout: u64,
 }
 
@@ -114,13 +115,19 @@ pub(super) async fn run(context: &Context, args: Args) -> Result<CommandOutput, 
     let (changes, last) = match args.dry_run {
         true => forecast(&desired, observe(&client, &addresses).await?),
         false => {
-            converge(
-                &client,
-                &desired,
-                &addresses,
+            // The first process of a container ignores signals that it does not handle, and would outlive its Job.
+            let (stop, timeout) = (
+                shutdown::token(false)?,
                 Duration::from_secs(args.wait_timeout),
-            )
-            .await?
+            );
+            let outcome = stop
+                .run_until_cancelled(converge(&client, &desired, &addresses, timeout))
+                .await;
+            let interrupted = || {
+                CliError::failed(anyhow::anyhow!("interrupted"))
+                    .hint("repeat the command to continue")
+            };
+            outcome.ok_or_else(interrupted)??
         }
     };
     report(&desired, args.dry_run, &changes, last)

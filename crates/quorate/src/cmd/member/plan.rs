@@ -418,10 +418,20 @@ impl<'a> Cluster<'a> {
         {
             return Step::Done;
         }
-        let mut listed = self.listed.iter();
-        match listed.find(|(_, member)| member.is_some_and(|member| !agrees(member))) {
-            Some((wanted, _)) => Step::Wait(absence(self.observed, &wanted.client_address)),
-            None => Step::Done,
-        }
+        let unconfirmed = |(wanted, member): &(Replica, Option<&Replica>)| {
+            let (address, member) = (&wanted.client_address, (*member)?);
+            match self.observed.get(address) {
+                Some(Seen::Member(view)) if view.node != member.node_id => Some(format!(
+                    "{address} to respond as the member at {}, and not as node {}; check --members",
+                    member.peer_address, view.node
+                )),
+                Some(Seen::Member(_)) if agrees(member) => None,
+                _ => Some(absence(self.observed, address)),
+            }
+        };
+        self.listed
+            .iter()
+            .find_map(unconfirmed)
+            .map_or(Step::Done, Step::Wait)
     }
 }

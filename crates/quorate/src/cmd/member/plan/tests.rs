@@ -173,6 +173,20 @@ fn a_moved_member_keeps_its_id() {
 }
 
 #[test]
+fn swapped_client_addresses_are_not_reported_as_applied() {
+    let members = [("h1:2", 2), ("h2:2", 1)].map(|(peer, host)| (peer.to_owned(), client(host)));
+    let swapped = Desired {
+        members: members.into(),
+        ..Desired::default()
+    };
+    assert_begins(
+        &swapped,
+        cluster(2, 1),
+        "Wait(\"h2:1 to respond as the member at h1:2",
+    );
+}
+
+#[test]
 fn another_cluster_is_never_changed() {
     assert_begins(
         &desired(&[4, 5, 6]),

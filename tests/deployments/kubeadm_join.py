@@ -122,8 +122,10 @@ def reset(node):
     node.etcd.stop()
     assert (data / "identity.json").exists()
     (MANIFESTS / "etcd.yaml").write_text(MANIFEST.read_text().replace("/var/lib/quorate-etcd", str(data)))
-    node.configure({"kind": "ResetConfiguration", "criSocket": node.registration["nodeRegistration"]["criSocket"]})
-    node.kubeadm("reset", "phase", "remove-etcd-member", f"--kubeconfig={node.directory}/none")
+    # Only the phase remove-etcd-member runs. The others would change the machine.
+    options = {"criSocket": node.registration["nodeRegistration"]["criSocket"], "skipPhases": ["preflight", "cleanup-node"]}
+    node.configure({"kind": "ResetConfiguration", **options})
+    node.kubeadm("reset", f"--kubeconfig={node.directory}/none")
     left = [path.name for path in data.iterdir()]
     assert not left, f"kubeadm reset leaves {left}"
 

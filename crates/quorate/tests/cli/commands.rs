@@ -13,6 +13,11 @@ pub(crate) const COMMANDS: &[(&str, &str, Option<i32>)] = &[
     ("status", "", Some(3)),
     ("init", "--members 127.0.0.1:1=NOBODY", Some(3)),
     ("member list", "", Some(3)),
+    (
+        "member apply",
+        "--members 127.0.0.1:1=NOBODY --dry-run",
+        Some(3),
+    ),
     ("member add", "127.0.0.1:1=127.0.0.1:2", Some(3)),
     ("member promote", "1", Some(3)),
     ("member update", "1 127.0.0.1:1=127.0.0.1:2", Some(3)),

@@ -70,6 +70,7 @@ const FOR_EVERY_RELEASE: &[&str] = &[
     "datanode",
     "debug",
     "doctor",
+    "member apply",
     "member list",
     "member relocate",
     "migrate etcd",
@@ -228,8 +229,12 @@ fn wrong_credentials(at: &Servers) -> Vec<Case> {
         Case::new(guarded, &["cannot log in as reader", "--user"])
             .with("--user reader --password wrong")
             .only(|name| !matches!(name, "datanode" | "sidecar")),
-        Case::new(beside_outage, &["has no token"])
-            .only(|name| !matches!(name, "init" | "member relocate" | "sidecar")),
+        Case::new(beside_outage, &["has no token"]).only(|name| {
+            !matches!(
+                name,
+                "init" | "member apply" | "member relocate" | "sidecar"
+            )
+        }),
     ]
 }
 

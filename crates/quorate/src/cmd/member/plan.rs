@@ -370,10 +370,17 @@ impl<'a> Cluster<'a> {
             }
             return Some(self.unless_quorum_is_lost(member, Change::RemoveLost(member.clone())));
         }
-        (!member.voter).then(|| match view_of(self.observed, member) {
-            Some(_) => self.change(Change::Promote(member.clone())),
-            None => Step::Wait(absence(self.observed, &wanted.client_address)),
-        })
+        // The leader says how far a learner is, also before it has any of the log.
+        let is_joining = self.observed.get(&wanted.client_address)
+            == Some(&Seen::Empty {
+                node: member.node_id,
+            });
+        (!member.voter).then(
+            || match is_joining || view_of(self.observed, member).is_some() {
+                true => self.change(Change::Promote(member.clone())),
+                false => Step::Wait(absence(self.observed, &wanted.client_address)),
+            },
+        )
     }
 
     fn unless_quorum_is_lost(&self, removed: &Replica, change: Change) -> Step {

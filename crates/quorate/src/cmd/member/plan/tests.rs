@@ -163,6 +163,22 @@ fn a_member_that_lost_its_data_is_replaced_only_with_a_quorum() {
 }
 
 #[test]
+fn the_next_replica_is_not_added_while_a_learner_waits_for_the_log() {
+    let (three, mut observed) = (desired(&[1, 2, 3]), cluster(1, 1));
+    assume(
+        &three,
+        &mut observed,
+        &client(1),
+        &Change::AddLearner(three.replicas().remove(1)),
+    );
+    assert_begins(
+        &three,
+        with(observed, 2, Seen::Empty { node: 2 }),
+        "promote h2",
+    );
+}
+
+#[test]
 fn a_moved_member_keeps_its_id() {
     let mut observed = cluster(3, 1);
     let moved = observed.insert(client(3), down()).unwrap();

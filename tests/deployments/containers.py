@@ -2,6 +2,7 @@
 import contextlib
 import glob
 import os
+import shutil
 import signal
 import subprocess
 import time
@@ -108,6 +109,11 @@ class Container:
             elif path in self.image.owned:
                 os.chown(local, self.image.user, self.image.user)
         return local
+
+    def empty_volume(self, path):
+        volume = self.spec.volumes[path]
+        shutil.rmtree(self.volume(path, volume))
+        self.volume(path, volume)
 
     def inside(self, command):
         """The command line that runs a command in this container."""

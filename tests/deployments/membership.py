@@ -15,6 +15,7 @@ from release import Release
 from writer import Writer
 
 EARLIER_CHART = "tests/data/chart-96d6b830.tar.gz"
+DATA = "/var/lib/quorate"
 PODS = [f"quorate-{number}" for number in range(5)]
 # The longest time without an acknowledged write, in seconds.
 GAP_MAX = 1
@@ -56,9 +57,10 @@ def lead(release, pod):
 
 
 def lose_volumes(release, *pods):
+    lost = [release.pods()[pod] for pod in pods]
     release.delete(*pods, signal="SIGKILL")
-    for pod in pods:
-        shutil.rmtree(os.path.join(release.engine.directory, "volumes", f"quorate-{pod}-data"))
+    for pod, container in zip(pods, lost):
+        container.empty_volume(DATA)
         release.create(pod)
 
 
@@ -169,8 +171,9 @@ def compose_file(options, directory):
             engine.create(spec, options)
         engine.complete("init")
         before = settle(engine, engine.running["quorate-1"], 3)
+        lost = engine.running["quorate-1"]
         engine.delete("quorate-1", signal="SIGKILL")
-        shutil.rmtree(os.path.join(directory, "volumes", "replica-1"))
+        lost.empty_volume(DATA)
         after = settle(engine, engine.create(specs["quorate-1"], options), 3)
         assert len({each["node_id"] for each in before + after}) == 4
         engine.until("both data nodes", lambda: (status(engine.running["quorate-1"]) or {}).get("data_nodes") == 2)

@@ -109,6 +109,8 @@ def survive_leader(case, replicas):
     check_count(rows, 2 * ROWS)
     find_leader(case, replicas)
     if len(replicas) > 1:
+        # It returns without its data, and must be replaced.
+        killed.empty_volume("/var/lib/quorate")
         killed.process.start()
     return gap
 

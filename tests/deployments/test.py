@@ -179,7 +179,7 @@ def check_operators(case, replica):
         token = replica.run("quorate", "tokens", "create", "--role=operator", "--name=admin", *case.operator)
         assert token.returncode == 0, f"the operator cannot create a token: {token.stderr}"
         anonymous = replica.run("env", "-i", "/usr/bin/quorate", "status", f"--tls-ca={CERTS}/ca.pem")
-        assert anonymous.returncode != 0 and "has no token" in anonymous.stdout, f"without credentials: {anonymous.stdout}"
+        assert anonymous.returncode != 0 and "has no token" in anonymous.stderr, f"without credentials: {anonymous.stderr}"
 
 
 def run(name, options, directory):

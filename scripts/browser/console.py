@@ -218,6 +218,8 @@ def sign_in(browser, address, token):
     """Opens a page and types the token. Other tabs get it from this one, as long as it is open."""
     page = browser.open(address)
     page.until_text("Sign in")
+    # The browser applies autofocus when it next renders, which can be after the text is there.
+    page.until("the token field has the focus", "document.activeElement?.name === 'token'")
     page.type(token)
     page.press("Enter", 13, "\r")
     page.until("the token is taken", "!document.querySelector('main')?.innerText.includes('Sign in')")

@@ -117,6 +117,33 @@ async fn a_cluster_is_formed_shrunk_to_a_follower_and_grown_from_the_removed_dir
 }
 
 #[tokio::test]
+async fn no_further_change_begins_after_the_timeout() {
+    let cluster = Cluster::start(Options::new(3, 0)).await;
+    let kept = cluster.ports(cluster.follower().await);
+    // It never responds, so each observation outlasts the timeout.
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let peer = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let members = format!(
+        "--members={}={},{}={}",
+        kept.peer,
+        kept.client,
+        peer.local_addr().unwrap(),
+        listener.local_addr().unwrap()
+    );
+    let command = ["member", "apply", "-o", "json", "--remove-only", &members];
+
+    let output = cluster
+        .cli(&[&command[..], &["--wait-timeout=1"]].concat())
+        .await;
+    assert_eq!(output.status.code(), Some(3), "{output:?}");
+    let report: Value = serde_json::from_slice(&output.stdout).unwrap();
+    assert!(report["changes"].as_array().unwrap().len() <= 1, "{report}");
+
+    let remaining = actions(&cluster.cli(&command).await);
+    assert_eq!(remaining.last().unwrap(), "remove");
+}
+
+#[tokio::test]
 async fn a_member_that_missed_its_removal_learns_of_it_from_a_peers_successor() {
     let mut cluster = Cluster::start(Options::new(4, 0).set(AUTO_REPLACE, true)).await;
     cluster.kill_replica(3).await;

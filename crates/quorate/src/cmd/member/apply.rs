@@ -88,14 +88,15 @@ fn view_of(change: &Change) -> ChangeView {
 
 pub(super) async fn run(context: &Context, args: Args) -> Result<CommandOutput, CliError> {
     let mut seen = BTreeSet::new();
-    let mut all = args
+    let repeated = args
         .members
         .iter()
-        .flat_map(|(peer, client)| [peer, client]);
-    if let Some(twice) = all.find(|address| !seen.insert(*address)) {
+        .flat_map(|(peer, client)| [peer, client])
+        .find(|address| !seen.insert(*address));
+    if let Some(twice) = repeated {
         return Err(CliError::usage(format!("--members lists {twice} twice")));
     }
-    let mut members = args.members.clone();
+    let mut members = args.members;
     members.sort();
     let listed: Vec<String> = members.iter().map(|(_, client)| client.clone()).collect();
     let client = context
@@ -149,6 +150,12 @@ async fn converge(
             // The replicas respond at different moments, so one that has just joined can look empty once.
             Step::Change(_, Change::RemoveLost(lost)) if !is_repeated => {
                 format!("{} to confirm that it has no data", lost.client_address)
+            }
+            // Changes can succeed without end, if another command with a different list reverts them.
+            Step::Change(at, change)
+                if !is_repeated && !changes.is_empty() && began.elapsed() >= timeout =>
+            {
+                format!("{at} to {}", view_of(&change).description)
             }
             Step::Change(at, change) => {
                 let description = view_of(&change).description;

@@ -1,5 +1,5 @@
 //! The checks during a run: a replaced leader stops when its lease expires, replicas agree at every applied index, none
-//! stops unexpectedly, and reads meet their guarantees.
+//! forgets its vote or stops unexpectedly, and reads meet their guarantees.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -36,6 +36,8 @@ pub(super) async fn watch(cluster: Arc<Cluster>, stop: CancellationToken) {
     let mut digests: BTreeMap<u64, [u8; 32]> = BTreeMap::new();
     // When each term was first seen to be served.
     let mut served: BTreeMap<u64, Instant> = BTreeMap::new();
+    // The last term in which each member served as the leader. Its vote in that term is durable.
+    let mut led = BTreeMap::new();
     let mut looks = 0;
     while !stop.is_cancelled() {
         tokio::time::sleep(LOOK).await;
@@ -54,8 +56,14 @@ pub(super) async fn watch(cluster: Arc<Cluster>, stop: CancellationToken) {
             {
                 acting.push((id, scope.term, lease));
                 served.entry(scope.term).or_insert_with(Instant::now);
+                led.insert(id, scope.term);
             }
             let consensus = subsystems.node.consensus();
+            if let Some(term) = led.get(&id).filter(|term| consensus.term() < **term) {
+                world.violation(format!(
+                    "r{id} has forgotten its vote in term {term}, and could vote again"
+                ));
+            }
             let applied = consensus.store().applied();
             if let Some(log_id) = applied.log_id {
                 let digest = *digests.entry(log_id.index).or_insert(applied.digest);

@@ -94,20 +94,20 @@ fn the_same_seed_gives_the_same_trace() {
     assert_ne!(first.trace_hash, other.trace_hash);
 }
 
-/// Runs seeds with a planted bug, as many at once as there are processors, until one finds it.
-fn finds(sabotage: Sabotage, seeds_max: u64) {
+/// Runs seeds with a planted bug, as many at once as there are processors, until one finds it. Returns the violation.
+fn finds(sabotage: Sabotage, seeds_max: u64) -> String {
     let planted = |seed| Plan {
         sabotage: Some(sabotage),
         ..Plan::of(seed)
     };
     let plans: Vec<Plan> = (1..=seeds_max).map(planted).collect();
-    let is_found = plans.chunks(jobs()).any(|plans| {
+    let found = plans.chunks(jobs()).find_map(|plans| {
         let reports = run_all(plans, jobs(), |report, took| {
             println!("{sabotage:?}: {}", report.tell(took));
         });
-        reports.iter().any(|report| !report.violations.is_empty())
+        reports.into_iter().flat_map(|it| it.violations).next()
     });
-    assert!(is_found, "{sabotage:?} was not found by {seeds_max} seeds");
+    found.unwrap_or_else(|| panic!("{sabotage:?} was not found by {seeds_max} seeds"))
 }
 
 #[test]
@@ -117,7 +117,8 @@ fn a_disk_that_forgets_synced_data_is_found() {
 
 #[test]
 fn an_empty_replica_that_keeps_its_id_is_found() {
-    finds(Sabotage::KeptId, 30);
+    let violation = finds(Sabotage::KeptId, 30);
+    assert!(violation.contains("has forgotten its vote"), "{violation}");
 }
 
 #[test]

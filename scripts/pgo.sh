@@ -51,7 +51,9 @@ bench() {
     echo "pgo: training with bench $*"
     mkdir -p "$raw"
     # %c maps the counters into the file, so that they survive the SIGKILL that ends a benchmark's replicas.
-    LLVM_PROFILE_FILE=$raw/%c%p.profraw "$pgo/generate/release/quorate-lab" bench "$@" -o json >"$raw.json" 2>"$raw.log" || true
+    # A replica's watchdog has no environment, so it writes an unused profile into the working directory.
+    (cd "$pgo/raw" && LLVM_PROFILE_FILE=$raw/%c%p.profraw "$pgo/generate/release/quorate-lab" bench "$@" -o json) \
+        >"$raw.json" 2>"$raw.log" || true
     python3 -m json.tool "$raw.json" >/dev/null 2>&1 || fail "bench $1 ended without a report; see $raw.log"
 }
 

@@ -4,8 +4,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use anyhow::{Context, Result};
-use quorate_rpc::ChannelOptions;
+use anyhow::{Context, Result, ensure};
 use quorate_rpc::channel::connect_lazy;
 use quorate_rpc::proto::etcd::kv_client::KvClient;
 use quorate_rpc::proto::etcd::lease_client::LeaseClient;
@@ -14,84 +13,66 @@ use quorate_rpc::proto::quorate::admin::admin_client::AdminClient;
 use quorate_rpc::proto::quorate::admin::{StatusRequest, StatusResponse};
 use quorate_rpc::proto::quorate::meta::ListRequest;
 use quorate_rpc::proto::quorate::meta::meta_client::MetaClient;
+use quorate_rpc::proto::quorate::peer::JoinRequest;
+use quorate_rpc::{ChannelOptions, peer};
 use tonic::transport::Channel;
 
+use super::guest::insist;
 use crate::cluster::{BASE_PORT, cli, server_args};
 use crate::lab::{Programs, planted_bug};
 use crate::net::Network;
 use crate::process::Process;
-use crate::wait::until;
+use crate::wait::{PATIENCE, until};
 
 /// The etcd port of every replica that has its own host.
 pub(super) const ETCD_PORT: u16 = BASE_PORT + 3;
+/// The node ID that `quorate init` assigns to a single member.
+const FIRST_NODE: u64 = 1;
+/// The first port of the temporary replica that forms the cluster for a member with any other ID.
+const FOUNDER_PORT: u16 = BASE_PORT + 10;
 /// How long a request may take.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A running cluster that no client of the workload has any reason to write to.
 pub(super) struct Foreign {
-    _process: Process,
+    _member: Replica,
     client: Channel,
     etcd: Channel,
     /// The ID of the cluster.
     pub(super) cluster_id: String,
-    /// The ID of its member.
-    pub(super) node_id: u64,
 }
 
 impl Foreign {
-    /// Starts it on a host, and waits until it serves both APIs. Its data go to `folder`, its log to `logs`.
+    /// Starts it on a host with a member of this node ID, and waits until it serves both APIs. `directories` are
+    /// those for data and for logs.
     pub(super) async fn start(
         programs: &Programs,
         network: &Network,
         host: u8,
-        (folder, logs): (&Path, &Path),
+        node_id: u64,
+        directories: (&Path, &Path),
     ) -> Result<Self> {
-        let data = folder.join("foreign");
-        if data.exists() {
-            std::fs::remove_dir_all(&data)
-                .with_context(|| format!("cannot empty {}", data.display()))?;
+        let start = |name, port| Replica::start(programs, network, (host, port), name, directories);
+        let member = start("foreign", BASE_PORT).await?;
+        if node_id == FIRST_NODE {
+            member.init(programs).await?;
+        } else {
+            let founder = start("foreign-founder", FOUNDER_PORT).await?;
+            founder.init(programs).await?;
+            member.replace(founder, node_id, programs).await?;
         }
-        let own = |port: u16| format!("{}:{port}", network.address(host));
-        let any = |port: u16| format!("0.0.0.0:{port}");
-        let (client, peer) = (own(BASE_PORT), own(BASE_PORT + 1));
-        let settings = [
-            ("quorate.peer.insecure", "true".to_owned()),
-            ("quorate.listen.etcd", any(ETCD_PORT)),
-            ("quorate.advertise.client", client.clone()),
-            ("quorate.advertise.peer", peer.clone()),
-        ];
-        let settings = settings.map(|(key, value)| (key.to_owned(), value));
-        let args = server_args(
-            &data,
-            [0, 1, 2].map(|offset| any(BASE_PORT + offset)),
-            &settings,
+        let status = member.wait_until_leader().await?;
+        let members: Vec<u64> = status.replicas.iter().map(|it| it.node_id).collect();
+        ensure!(
+            members == [node_id],
+            "the other cluster has the members {members:?}, instead of only node {node_id}"
         );
-        let variables = Vec::from_iter(planted_bug());
-        let log = logs.join("foreign.log");
-        let process = Process::start_on(
-            &network.on(host),
-            &programs.quorate,
-            &args,
-            &variables,
-            &log,
-        )?;
-
-        until("the other cluster's replica responds", async || {
-            Ok(status_at(&client).await)
-        })
-        .await?;
-        let init = ["init", "--members", &format!("{peer}={client}")];
-        cli(&programs.quorate, std::slice::from_ref(&client), &init).await?;
-        let status = until("the other cluster has a leader", async || {
-            Ok(status_at(&client).await.filter(|status| status.leading))
-        })
-        .await?;
+        let etcd = format!("{}:{ETCD_PORT}", network.address(host));
         let foreign = Self {
-            _process: process,
-            client: connect_lazy(&client, &ChannelOptions::default())?,
-            etcd: connect_lazy(&own(ETCD_PORT), &ChannelOptions::default())?,
+            client: connect_lazy(&member.client, &ChannelOptions::default())?,
+            etcd: connect_lazy(&etcd, &ChannelOptions::default())?,
             cluster_id: status.cluster_id,
-            node_id: status.node_id,
+            _member: member,
         };
         foreign.contents().await?;
         Ok(foreign)
@@ -139,6 +120,104 @@ impl Foreign {
             (status.collections, "collections"),
             (status.data_nodes, "data nodes"),
         ])
+    }
+}
+
+/// A replica of the other cluster.
+struct Replica {
+    process: Process,
+    client: String,
+    peer: String,
+}
+
+impl Replica {
+    /// Starts it with an empty data directory, on four consecutive ports, and waits until it responds.
+    async fn start(
+        programs: &Programs,
+        network: &Network,
+        (host, port): (u8, u16),
+        name: &str,
+        (folder, logs): (&Path, &Path),
+    ) -> Result<Self> {
+        let data = folder.join(name);
+        if data.exists() {
+            std::fs::remove_dir_all(&data)
+                .with_context(|| format!("cannot empty {}", data.display()))?;
+        }
+        let own = |offset: u16| format!("{}:{}", network.address(host), port + offset);
+        let any = |offset: u16| format!("0.0.0.0:{}", port + offset);
+        let (client, peer) = (own(0), own(1));
+        let settings = [
+            ("quorate.peer.insecure", "true".to_owned()),
+            ("quorate.listen.etcd", any(ETCD_PORT - BASE_PORT)),
+            ("quorate.advertise.client", client.clone()),
+            ("quorate.advertise.peer", peer.clone()),
+        ];
+        let settings = settings.map(|(key, value)| (key.to_owned(), value));
+        let process = Process::start_on(
+            &network.on(host),
+            &programs.quorate,
+            &server_args(&data, [0, 1, 2].map(any), &settings),
+            &Vec::from_iter(planted_bug()),
+            &logs.join(format!("{name}.log")),
+        )?;
+        until("the other cluster's replica responds", async || {
+            let hello = peer::hello(&peer, &ChannelOptions::default(), TIMEOUT).await;
+            Ok(hello.ok().and(status_at(&client).await))
+        })
+        .await?;
+        Ok(Self {
+            process,
+            client,
+            peer,
+        })
+    }
+
+    fn addresses(&self) -> String {
+        format!("{}={}", self.peer, self.client)
+    }
+
+    async fn init(&self, programs: &Programs) -> Result<()> {
+        let init = ["init", "--members", &self.addresses()];
+        cli(&programs.quorate, std::slice::from_ref(&self.client), &init).await?;
+        Ok(())
+    }
+
+    /// Becomes the only member of the founder's cluster, as node `node_id`.
+    async fn replace(&self, mut founder: Self, node_id: u64, programs: &Programs) -> Result<()> {
+        // No command chooses a node ID, but `member add` keeps the one that a replica already has.
+        let options = ChannelOptions::default();
+        let join = JoinRequest {
+            cluster_id: founder.wait_until_leader().await?.cluster_id,
+            node_id,
+            feature_level: peer::hello(&founder.peer, &options, TIMEOUT)
+                .await?
+                .feature_level,
+        };
+        peer::join(&self.peer, join, &options, PATIENCE).await?;
+        let endpoints = [self.client.clone(), founder.client.clone()];
+        insist(
+            &programs.quorate,
+            &endpoints,
+            &["member", "add", &self.addresses()],
+        )
+        .await?;
+        insist(
+            &programs.quorate,
+            &endpoints,
+            &["member", "remove", &FIRST_NODE.to_string()],
+        )
+        .await?;
+        founder.process.kill().await.map(drop)
+    }
+
+    async fn wait_until_leader(&self) -> Result<StatusResponse> {
+        until("the other cluster has a leader", async || {
+            Ok(status_at(&self.client)
+                .await
+                .filter(|status| status.leading))
+        })
+        .await
     }
 }
 

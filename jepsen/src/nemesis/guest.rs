@@ -102,7 +102,7 @@ impl Guest {
 }
 
 /// Repeats a command until it succeeds, and returns its output.
-async fn insist(quorate: &Path, endpoints: &[String], args: &[&str]) -> Result<String> {
+pub(super) async fn insist(quorate: &Path, endpoints: &[String], args: &[&str]) -> Result<String> {
     let mut last = None;
     let done = until_within(LIMIT, "a change of the members", async || {
         match cli(quorate, endpoints, args).await {

@@ -97,8 +97,8 @@ pub enum Act {
     Latency(Duration),
     /// The connections between the leader and this follower are reset and refused.
     LinkReset(usize),
-    /// Another cluster takes over the leader's address.
-    Takeover,
+    /// Another cluster takes over this leader's address.
+    Takeover(usize),
     /// A replica returns with another IP address.
     NewAddress(usize),
     /// The resolver stops responding, and this leader is killed.
@@ -206,7 +206,10 @@ pub fn plan(kind: Kind, aim: Aim, view: View, rng: &mut StdRng) -> Fault {
             target = (view.leader + rng.random_range(1..view.replicas)) % view.replicas;
             Act::LinkReset(target)
         }
-        Kind::Takeover => Act::Takeover,
+        Kind::Takeover => {
+            target = view.leader;
+            Act::Takeover(target)
+        }
         Kind::NewAddress => Act::NewAddress(target),
         Kind::DnsOutage => {
             target = view.leader;
@@ -248,7 +251,6 @@ pub fn plan(kind: Kind, aim: Aim, view: View, rng: &mut StdRng) -> Fault {
         (Act::KillNode(node), _) => format!("data node {}", node + 1),
         (Act::StallDisks(replicas), _) => format!("{} replicas", replicas.len()),
         (Act::Latency(round_trip), _) => format!("all replicas, {round_trip:?}"),
-        (Act::Takeover, _) => "the leader".to_owned(),
         (_, Kind::KillAll | Kind::Blackout | Kind::Rolling) => "all replicas".to_owned(),
         (_, Kind::MidFlush | Kind::MidCompaction) => "a busy data node".to_owned(),
         (_, Kind::StoreSlow | Kind::StoreErrors | Kind::StoreGone) => "object store".to_owned(),

@@ -332,7 +332,7 @@ impl Rig {
             // Its proof is the measured round trip.
             Act::Latency(_) => drop(self.mend().await?),
             Act::LinkReset(follower) => return self.restore_link(*follower).await,
-            Act::Takeover => return self.end_takeover().await,
+            Act::Takeover(_) => return self.end_takeover().await,
             Act::NewAddress(replica) => self.move_back(*replica).await?,
             Act::DnsOutage(leader) => return self.end_dns_outage(*leader),
             Act::Restart(_)

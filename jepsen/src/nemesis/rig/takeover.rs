@@ -1,6 +1,6 @@
 //! Another cluster takes over the address of a killed leader. No write of the workload may reach it.
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 
 use super::require::Violation;
 use super::{Ongoing, Rig, Told};
@@ -8,6 +8,7 @@ use crate::nemesis::foreign::{ETCD_PORT, Foreign, status_at};
 use crate::nemesis::plan::host;
 use crate::net::{CLIENTS, Rule};
 use crate::rows;
+use crate::wait::until;
 
 /// A takeover that is in force.
 pub(super) struct Takeover {
@@ -17,12 +18,17 @@ pub(super) struct Takeover {
 }
 
 impl Rig {
-    pub(super) async fn take_over(&mut self) -> Result<Ongoing> {
+    pub(super) async fn take_over(&mut self, replica: usize) -> Result<Ongoing> {
         let spare = self.spare_host();
         let folders = (self.folder.as_path(), self.logs.as_path());
-        let foreign = Foreign::start(&self.programs, &self.network, spare, folders).await?;
         // With the same node ID on both sides, only the cluster ID distinguishes them.
-        let replica = self.replica_with_id(foreign.node_id).await?;
+        let node_id = until("the leader reports its node ID", async || {
+            Ok(self.cluster.status(replica).await.map(|it| it.node_id))
+        })
+        .await?;
+        let foreign =
+            Foreign::start(&self.programs, &self.network, spare, node_id, folders).await?;
+        // Leadership may have moved meanwhile.
         if let Err(error) = self.make_leader(replica).await {
             return Ok(Ongoing::unproved(&format!("{error:#}")));
         }
@@ -76,16 +82,5 @@ impl Rig {
                 "another cluster served at {address}, and replicas connected to it {attempts} times"
             ))
         }))
-    }
-
-    async fn replica_with_id(&self, node_id: u64) -> Result<usize> {
-        let mut found = None;
-        for replica in 0..self.cluster.len() {
-            let status = self.cluster.status(replica).await;
-            if status.is_some_and(|status| status.node_id == node_id) {
-                found = Some(replica);
-            }
-        }
-        found.with_context(|| format!("no replica responds as node {node_id}"))
     }
 }

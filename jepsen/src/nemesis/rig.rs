@@ -15,7 +15,6 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
-use tokio::net::TcpStream;
 
 use super::etcd_member::EtcdMember;
 use super::guest::{Guest, Spare};
@@ -286,10 +285,6 @@ impl Rig {
                 let (all, failed) = (requests.all, requests.failed);
                 let met = all.saturating_sub(before);
                 (met > 0).then(|| Ok(format!("{met} requests met it, {failed} failed so far")))
-            }
-            Act::StoreGone => {
-                let refused = TcpStream::connect(self.store.address()).await.is_err();
-                refused.then(|| Ok("connections were refused".to_owned()))
             }
             _ => None,
         })

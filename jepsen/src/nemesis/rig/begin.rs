@@ -6,6 +6,7 @@ use anyhow::{Context, Result, bail};
 use quorate_rpc::Retry;
 use quorate_rpc::proto::quorate::collection::ListCollectionsRequest;
 use quorate_rpc::proto::quorate::collection::collections_client::CollectionsClient;
+use tokio::net::TcpStream;
 
 use super::{JUMP_SECONDS, Ongoing, Rig, YEAR_SECONDS, listed};
 use crate::cluster::Cluster;
@@ -136,10 +137,21 @@ impl Rig {
                     ..Ongoing::unproved("nobody asked the object store for anything")
                 }
             }
-            Act::StoreGone => {
-                self.store.order(&format!("gone {GONE_MS}")).await?;
-                Ongoing::unproved("the object store was there")
-            }
+            Act::StoreGone => self.close_store().await?,
+        })
+    }
+
+    /// The outage ends automatically, possibly before the round does, so this checks it at once.
+    async fn close_store(&mut self) -> Result<Ongoing> {
+        self.store.order(&format!("gone {GONE_MS}")).await?;
+        let refused = until_within(
+            Duration::from_millis(GONE_MS),
+            "a refused connection",
+            async || Ok(TcpStream::connect(self.store.address()).await.err()),
+        );
+        Ok(match refused.await {
+            Ok(_) => Ongoing::proved("connections were refused".to_owned()),
+            Err(_) => Ongoing::unproved("the object store was there"),
         })
     }
 

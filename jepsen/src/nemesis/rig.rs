@@ -17,6 +17,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result};
 
 use super::etcd_member::EtcdMember;
+use super::foreign::Foreign;
 use super::guest::{Guest, Spare};
 use super::nodes::Nodes;
 use super::plan::{Act, host};
@@ -29,7 +30,6 @@ use crate::process::Process;
 use crate::store::ObjectStore;
 use link_reset::BrokenLink;
 pub use require::Violation;
-use takeover::Takeover;
 pub use wipe::VARIABLES as WIPE_VARIABLES;
 
 /// A stop that is shorter than the shortest election timeout, 200 ms.
@@ -84,7 +84,8 @@ pub struct Rig {
     guest: Option<Guest>,
     etcd_member: Option<EtcdMember>,
     wire: Option<Wire>,
-    takeover: Option<Takeover>,
+    /// The other cluster, during a takeover.
+    foreign: Option<Foreign>,
     broken_link: Option<BrokenLink>,
     /// A DNS lookup that waits for the resolver.
     lookup: Option<Process>,
@@ -132,7 +133,7 @@ impl Rig {
             guest: None,
             etcd_member: None,
             wire: None,
-            takeover: None,
+            foreign: None,
             broken_link: None,
             lookup: None,
             violations: Vec::new(),
@@ -327,7 +328,7 @@ impl Rig {
             // Its proof is the measured round trip.
             Act::Latency(_) => drop(self.mend().await?),
             Act::LinkReset(follower) => return self.restore_link(*follower).await,
-            Act::Takeover(_) => return self.end_takeover().await,
+            Act::Takeover(leader) => return self.end_takeover(*leader).await,
             Act::NewAddress(replica) => self.move_back(*replica).await?,
             Act::DnsOutage(leader) => return self.end_dns_outage(*leader),
             Act::Restart(_)

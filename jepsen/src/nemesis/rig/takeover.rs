@@ -10,13 +10,6 @@ use crate::net::{CLIENTS, Rule};
 use crate::rows;
 use crate::wait::until;
 
-/// A takeover that is in force.
-pub(super) struct Takeover {
-    foreign: Foreign,
-    /// The replica that lost its address.
-    replica: usize,
-}
-
 impl Rig {
     pub(super) async fn take_over(&mut self, replica: usize) -> Result<Ongoing> {
         let spare = self.spare_host();
@@ -43,7 +36,7 @@ impl Rig {
         let address = self.network.address(host(replica));
         self.network.assign(spare, address)?;
         self.network.release(host(replica), address)?;
-        self.takeover = Some(Takeover { foreign, replica });
+        self.foreign = Some(foreign);
         self.cluster.kill(replica).await?;
         self.network.announce(address)?;
         self.require_writes(Some(replica)).await;
@@ -53,8 +46,8 @@ impl Rig {
     }
 
     /// Returns the address to its replica, and inspects the other cluster.
-    pub(super) async fn end_takeover(&mut self) -> Result<Option<Told>> {
-        let Some(Takeover { foreign, replica }) = self.takeover.take() else {
+    pub(super) async fn end_takeover(&mut self, replica: usize) -> Result<Option<Told>> {
+        let Some(foreign) = self.foreign.take() else {
             return Ok(None);
         };
         let spare = self.spare_host();

@@ -46,38 +46,41 @@ DURATION ?= 10m
 FIGURES ?= $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/quorate/cost.json
 
 .DEFAULT_GOAL := help
-.PHONY: help setup build quorate replica lab program programs demo demo-selftest up soak sim dist dist-test deny test test-slow test-ci test-all lint-replica lint-fuzz docs test-store cluster-test alerts-test browser-test test-faults faults-setup jepsen jepsen-smoke jepsen-selftest jepsen-compare jepsen-calm jepsen-stalled jepsen-distance fuzz http2-test jepsen-setup etcd-diff etcd-selftest etcd-replay etcdctl-test etcd-clients-test kubernetes-test milvus-test check-wire descriptors bench-api bench-backup bench-capacity bench-compaction bench-cost bench-etcd bench-large bench-milvus bench-scale bench-sidecar bench-store fmt lint clean-data datacoord-replay milvus milvus-demo deployments-test etcd-command-test kubeadm-join-test
+.PHONY: help setup build-setup lint-rust lint-scripts test-consensus test-nightly build quorate replica lab program programs demo demo-selftest up soak sim dist dist-test deny test test-slow test-ci test-all lint-replica lint-fuzz docs test-store cluster-test alerts-test browser-test test-faults faults-setup jepsen jepsen-smoke jepsen-selftest jepsen-compare jepsen-calm jepsen-stalled jepsen-distance fuzz http2-test jepsen-setup etcd-diff etcd-selftest etcd-replay etcdctl-test etcd-clients-test kubernetes-test milvus-test check-wire descriptors bench-api bench-backup bench-capacity bench-compaction bench-cost bench-etcd bench-large bench-milvus bench-scale bench-sidecar bench-store fmt lint clean-data datacoord-replay milvus milvus-demo deployments-test etcd-command-test kubeadm-join-test
 
 help: ## list the targets
 	@echo "make TARGET, where TARGET is one of"
 	@sed -n 's/^\([a-z0-9-]*\):.*## \(.*\)/  \1\t\2/p' $(MAKEFILE_LIST) | expand -t 18
 
-setup: ## check the build dependencies and install missing ones
+setup: build-setup ## check the dependencies of the build and the tests, and install missing ones
+	@scripts/test-tools.sh
+
+build-setup:
 	@scripts/setup.sh
 
-build: setup ## compile everything, optimized, into target/release
+build: build-setup ## compile everything, optimized, into target/release
 	scripts/release.sh
 
-quorate: setup ## compile only target/release/quorate, optimized
+quorate: build-setup ## compile only target/release/quorate, optimized
 	scripts/release.sh --bin quorate
 
-replica: setup ## compile quorate without the reference data node, ingest, search and demo
+replica: build-setup ## compile quorate without the reference data node, ingest, search and demo
 	scripts/release.sh --replica-only
 
 # The same with soak and benchmarks, which have their own binary.
-lab: setup
+lab: build-setup
 	scripts/release.sh --bin quorate --bin quorate-lab --bin quorate-s3
 	$(if $(filter 1,$(PGO)),scripts/pgo.sh $(TARGET))
 
 # quorate, built with PROFILE. Unless an optimized one is there, target/release/quorate links to it: the manual puts
 # that directory on the PATH.
-program: setup
+program: build-setup
 	$(BUILD) --bin quorate
 	@mkdir -p "$(TARGET)/release"
 	@test -e "$(TARGET)/release/quorate" || ln -sf ../debug/quorate "$(TARGET)/release/quorate"
 
 # All programs, built with PROFILE.
-programs: setup
+programs: build-setup
 	$(BUILD)
 
 demo: program ## follow rows through their whole life while the leader and a data node are killed
@@ -111,25 +114,37 @@ soak: programs ## run a random workload while cluster processes are killed: MINU
 sim: programs ## simulate whole clusters from seeds: SEEDS=200 FROM=1; SEED=7 runs one, and prints its trace
 	@$(BIN)/quorate-sim $(if $(SEED),--seed $(SEED),--seeds $(SEEDS) --from $(FROM))
 
-test: programs lint ## before every commit: formatting, lints, checks of the repository, and all tests but the slow ones
+test: setup programs lint-rust ## before every commit: formatting, lints, checks of the repository, and all tests but the slow ones
 	$(XTASK) layers
 	$(XTASK) tidy
 	scripts/check-wire.sh $(XTASK)
 	cargo test --workspace --doc
 	scripts/test.sh quick
 
-test-slow: programs ## the tests that make test leaves out: long simulations and load
+test-slow: setup programs ## the tests that make test leaves out: long simulations and load
 	scripts/test.sh slow
 
-# The steps of .ci/run, after make test.
-CI_STEPS := docs lint-replica lint-fuzz cluster-test "sim SEEDS=4" "etcd-diff SEEDS=20" etcd-replay etcdctl-test etcd-command-test datacoord-replay \
-	"soak MINUTES=3" jepsen-smoke "test-faults ROUNDS=8 ONLY=power-loss,lying-disk,failing-disk,slow-disk,full-disk,damage"
+test-consensus: setup programs ## of the slow tests, the scripted consensus regressions and the check that a seed repeats exactly
+	scripts/test.sh consensus
 
-test-ci: ## after make test, the rest of CI: short runs of the simulation, Jepsen, disk faults and the comparison with etcd; as root
-	@scripts/steps.sh $(CI_STEPS)
+# A test that cannot run fails these targets instead of being skipped.
+test-ci test-nightly test-all: export NO_SKIPS = 1
+
+# The steps that CI and the release gate share.
+COMMON_STEPS := lint-scripts docs cluster-test "etcd-diff SEEDS=20" etcd-replay etcdctl-test etcd-command-test datacoord-replay \
+	jepsen-smoke "milvus-test ONLY=model SEED=1"
+# CI has a time limit, so it leaves these out. jepsen-smoke runs the soak's workload and most disk faults, and the two
+# lints compile code again that make test has checked with other features.
+EXTRA_STEPS := lint-replica lint-fuzz test-slow "soak MINUTES=3" "test-faults ROUNDS=8"
+
+test-ci: ## after make test, the rest of CI: script linters, and short runs of the simulation, Jepsen, real Milvus, file corruption and the comparison with etcd; as root
+	@scripts/steps.sh $(COMMON_STEPS) test-consensus "sim SEEDS=2" "test-faults ONLY=lying-disk,damage"
+
+test-nightly: ## what CI leaves out for time: the slow tests, the soak, all disk faults, and seeds that start at FROM=1; as root
+	@scripts/steps.sh $(EXTRA_STEPS) "sim SEEDS=50 FROM=$(FROM)" "etcd-diff SEEDS=50 FROM=$(FROM)" "milvus-test ONLY=model SEED=$(FROM)"
 
 test-all: ## the release gate: CI, the slow tests, and on the optimized build real Milvus, Kubernetes, Prometheus, a browser and the package; as root
-	@scripts/steps.sh test $(CI_STEPS) test-slow "deny OFFLINE=1" demo-selftest http2-test "fuzz MINUTES=1" jepsen-stalled \
+	@scripts/steps.sh test $(COMMON_STEPS) $(EXTRA_STEPS) "deny OFFLINE=1" demo-selftest http2-test "fuzz MINUTES=1" jepsen-stalled \
 		$(foreach step,etcd-clients-test alerts-test browser-test milvus-demo deployments-test kubeadm-join-test,"$(step) PROFILE=release") \
 		"milvus-test MINUTES=1 SILENCE=20 PROFILE=release" "kubernetes-test ROUNDS=1 PROFILE=release" \
 		"sim FROM=11 SEEDS=40 PROFILE=release" dist-test
@@ -184,21 +199,21 @@ fuzz: ## fuzz the HTTP/2 server and the bbolt reader, each target for MINUTES=20
 	@scripts/fuzz.sh $(TARGET) $(MINUTES) $(ONLY)
 fuzz: MINUTES = 20
 
-http2-test: setup ## run a conformance suite against the HTTP/2 server
+http2-test: build-setup ## run a conformance suite against the HTTP/2 server
 	cargo build --workspace --example sink
 	@scripts/http2-test.sh $(TARGET)/debug/examples/sink
 
 jepsen-setup:
 	@scripts/jepsen.sh --setup
 
-jepsen-selftest: setup ## plant bugs in the coordinator, one at a time; the simulation must find each
+jepsen-selftest: build-setup ## plant bugs in the coordinator, one at a time; the simulation must find each
 	$(BUILD) --features quorate-tests/planted-bugs --bin quorate-selftest
 	@$(BIN)/quorate-selftest $(BUGS)
 
 etcd-diff: programs ## send the same random requests to etcd and to three replicas, and compare every response: SEEDS=200 FROM=1
 	@etcd=$$(scripts/etcd.sh $(TARGET)) && $(BIN)/quorate-jepsen etcd-diff --etcd "$$etcd" --seeds $(SEEDS) --from $(FROM)
 
-etcd-selftest: setup ## plant a bug in the etcd API's responses; etcd-diff must find it
+etcd-selftest: build-setup ## plant a bug in the etcd API's responses; etcd-diff must find it
 	$(BUILD) --features quorate-tests/planted-bugs --bin quorate --bin quorate-jepsen
 	@etcd=$$(scripts/etcd.sh $(TARGET)) && $(BIN)/quorate-jepsen etcd-diff --etcd "$$etcd" --seeds $(SEEDS) --bug etcd-version-restarts
 
@@ -217,8 +232,8 @@ etcd-clients-test: program ## test etcd clients whose :authority is not a host n
 kubernetes-test: program ## run a Kubernetes control plane on three replicas and another on etcd, and inject faults into both ROUNDS=5 times; ONLY=steps,kubeadm RELEASE=1.34.3
 	@scripts/kubernetes-test.sh $(TARGET) $(QUORATE) $(if $(ROUNDS),--rounds $(ROUNDS)) $(if $(ONLY),--only $(ONLY))
 
-milvus-test: program ## run unmodified Milvus with three replicas as its etcd, then also as its DataCoord, with leader faults for MINUTES=5 in each part; 0 means no faults; a host is lost for SILENCE=90 seconds; ONLY=cluster,cluster-faults
-	@scripts/milvus-test.sh $(TARGET) $(QUORATE) --minutes $(MINUTES) $(if $(SILENCE),--silence $(SILENCE)) $(if $(ONLY),--only $(ONLY))
+milvus-test: program ## run unmodified Milvus with three replicas as its etcd, then also as its DataCoord, with leader faults for MINUTES=5 in each part; 0 means no faults; a host is lost for SILENCE=90 seconds; ONLY=cluster,cluster-faults SEED=…
+	@scripts/milvus-test.sh $(TARGET) $(QUORATE) --minutes $(MINUTES) $(if $(SILENCE),--silence $(SILENCE)) $(if $(SEED),--seed $(SEED)) $(if $(ONLY),--only $(ONLY))
 milvus-test: MINUTES = 5
 
 check-wire: programs ## compare the proto files with Milvus's releases
@@ -265,11 +280,15 @@ fmt: ## format the code
 	cargo fmt --all
 	cargo fmt --manifest-path tests/fuzz/Cargo.toml
 
-lint: setup ## check formatting, and run clippy and the linters of scripts with every warning as an error
+lint: lint-rust lint-scripts ## check formatting, and run clippy and the linters of scripts with every warning as an error
+
+lint-scripts: ## run the linters of scripts and workflows; needs micromamba
+	scripts/lint-scripts.sh
+
+lint-rust: setup
 	cargo fmt --all --check
 	cargo fmt --manifest-path tests/fuzz/Cargo.toml --check
 	@! make -n help 2>&1 | grep "overriding recipe"
-	scripts/lint-scripts.sh
 	cargo clippy --workspace --all-targets -- -D warnings
 
 lint-fuzz: setup ## run clippy on the fuzz targets
@@ -279,7 +298,7 @@ lint-fuzz: setup ## run clippy on the fuzz targets
 lint-replica: setup ## run clippy on the replica-only build
 	cargo clippy --workspace --exclude quorate-lab --no-default-features -- -D warnings
 
-docs: setup ## build the API documentation, with every warning as an error
+docs: build-setup ## build the API documentation, with every warning as an error
 	RUSTDOCFLAGS="-D warnings" cargo doc --workspace --no-deps
 
 clean-data: ## delete the cluster of `make up`

@@ -10,6 +10,8 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 QUORATE=$(realpath "$1")
 . scripts/packages.sh
+. scripts/conda.sh
+. scripts/skips.sh
 . scripts/processes.sh
 in_a_folder cluster-test
 # Command lines of units are split at spaces, which the path of the build folder may contain.
@@ -102,24 +104,34 @@ in_certs() { "$QUORATE" certs --out "$ETC/certs" "$@" >/dev/null; }
 
 # --- the units, the compose file, the chart -------------------------------------------------------
 
+export PYTHON_MODULES=yaml
+compose=(docker compose)
+if [ "${NO_SKIPS:-}" = 1 ]; then
+    need systemd command -v systemd-analyze
+    need python3-yaml scripts/python.sh -c ''
+    install_missing cluster-test
+    conda_programs kubernetes-helm=4.2.0
+    PATH=$PROGRAMS:$PATH
+    conda_prefix docker-compose=5.5.1
+    compose=("$PREFIX/bin/docker-compose")
+fi
 if command -v systemd-analyze >/dev/null 2>&1; then
     scripts/verify-units.sh cluster/systemd "$QUORATE"
     step "units: systemd-analyze verify finds nothing"
 else
-    step "not checked: the units, systemd-analyze is missing"
+    skip "the check of the units" "systemd-analyze is missing"
 fi
-export PYTHON_MODULES=yaml
 if scripts/python.sh -c '' 2>/dev/null; then
     checked=$(scripts/python.sh scripts/check-deployment.py) || fail "cluster/ has mistakes"
     step "$checked: YAML, references and blocks are right"
 else
-    step "not checked: compose file and chart, python3-yaml is missing"
+    skip "the check of the compose files and the chart" "python3-yaml is missing"
 fi
-if docker compose version >/dev/null 2>&1; then
-    docker compose -f cluster/compose/compose.yaml config --quiet || fail "docker refuses the compose file"
+if "${compose[@]}" version >/dev/null 2>&1; then
+    "${compose[@]}" -f cluster/compose/compose.yaml config --quiet || fail "docker refuses the compose file"
     step "compose file: docker compose config accepts it"
 else
-    step "not checked: the compose file by docker compose, which is missing; no image was built"
+    skip "the check of the compose file by Docker" "docker compose is missing"
 fi
 
 # --- a cluster ------------------------------------------------------------------------------------

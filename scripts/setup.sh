@@ -1,9 +1,8 @@
 #!/bin/sh
-# Checks for everything that a build and a test run need. Installs what is missing if it can, and otherwise says exactly
+# Checks for everything that a build needs. Installs what is missing if it can, and otherwise says exactly
 # what to install.
 set -eu
 
-say() { printf 'setup: %s\n' "$*"; }
 . "$(dirname "$0")/packages.sh"
 
 # bindgen loads libclang, the C interface. LLVM's libclang-cpp is another library.
@@ -31,15 +30,5 @@ version=$(rustc --version | cut -d' ' -f2 | cut -d- -f1)
 oldest=$(printf '1.95.0\n%s\n' "$version" | sort -V | head -n 1)
 [ "$oldest" = 1.95.0 ] ||
     fail "rustc $version is too old; Quorate needs 1.95 or newer: rustup update stable"
-cargo fmt --version >/dev/null 2>&1 ||
-    fail "rustfmt is missing; install it with: rustup component add rustfmt"
-cargo clippy --version >/dev/null 2>&1 ||
-    fail "clippy is missing; install it with: rustup component add clippy"
-if ! cargo nextest --version >/dev/null 2>&1; then
-    say "installing cargo-nextest, the test runner (some minutes, once)"
-    # It runs in / and with another target folder, so that this project's flags do not apply.
-    (cd / && env -u CARGO_TARGET_DIR cargo install --locked cargo-nextest) ||
-        fail "cargo-nextest could not be installed; see https://nexte.st for other ways, then run make setup again"
-fi
 
 scripts/rocksdb.sh

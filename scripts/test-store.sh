@@ -3,11 +3,14 @@
 # README, and its documentation.
 set -eu
 cd "$(dirname "$0")/.."
+. scripts/packages.sh
+. scripts/skips.sh
 
 step() { printf '\n== %s\n' "$*"; }
 
 step "tests"
-cargo nextest run -p quorate-raft-store --no-fail-fast
+ignored=$(ignored_tests)
+cargo nextest run -p quorate-raft-store --no-fail-fast --run-ignored "$ignored"
 step "the example in its README"
 cargo test -p quorate-raft-store --doc
 step "documentation"

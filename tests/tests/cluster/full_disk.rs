@@ -18,19 +18,15 @@ const SIZE_MIB: u32 = 192;
 struct SmallDisk(PathBuf);
 
 impl SmallDisk {
-    /// None when this process may not mount.
-    fn mount(folder: &Path) -> Option<Self> {
+    fn mount(folder: &Path) -> Self {
         std::fs::create_dir_all(folder).unwrap();
         let mounted = Command::new("mount")
             .args(["-t", "tmpfs", "-o", &format!("size={SIZE_MIB}m"), "tmpfs"])
             .arg(folder)
             .output();
         match mounted {
-            Ok(output) if output.status.success() => Some(Self(folder.to_owned())),
-            other => {
-                println!("skipped: cannot mount a small file system: {other:?}");
-                None
-            }
+            Ok(output) if output.status.success() => Self(folder.to_owned()),
+            other => panic!("cannot mount a small file system: {other:?}"),
         }
     }
 
@@ -76,20 +72,19 @@ fn options() -> Options {
         .set("quorate.disk.alarmClearsAt", "64MB")
 }
 
-/// Starts them on small disks. None when this process may not mount.
-async fn start(options: Options) -> Option<(Cluster, Vec<SmallDisk>)> {
+/// Starts them on small disks.
+async fn start(options: Options) -> (Cluster, Vec<SmallDisk>) {
     let mut cluster = Cluster::prepare(options);
-    let disks: Option<Vec<SmallDisk>> = (0..3)
+    let disks: Vec<SmallDisk> = (0..3)
         .map(|index| SmallDisk::mount(&cluster.replica_folder(index)))
         .collect();
-    let disks = disks?;
     for index in 0..3 {
         cluster.start_replica(index);
     }
     cluster.form().await;
     cluster.serves().await;
     cluster.put("before", "1").await;
-    Some((cluster, disks))
+    (cluster, disks)
 }
 
 /// Waits until a replica has, or has no longer, an alarm that begins like this.
@@ -116,9 +111,7 @@ async fn end(mut cluster: Cluster, disks: Vec<SmallDisk>) {
 
 /// Fills the disk of the leader or of a follower.
 async fn play(fill_the_leader: bool) {
-    let Some((cluster, disks)) = start(options()).await else {
-        return;
-    };
+    let (cluster, disks) = start(options()).await;
     let victim = if fill_the_leader {
         cluster.leader().await
     } else {
@@ -137,20 +130,21 @@ async fn play(fill_the_leader: bool) {
 }
 
 #[tokio::test]
+#[ignore = "mounts a file system, which needs root"]
 async fn a_follower_without_room_stays_up_and_catches_up() {
     play(false).await;
 }
 
 #[tokio::test]
+#[ignore = "mounts a file system, which needs root"]
 async fn a_leader_without_room_makes_way() {
     play(true).await;
 }
 
 #[tokio::test]
+#[ignore = "mounts a file system, which needs root"]
 async fn a_replica_without_room_to_start_waits_for_it() {
-    let Some((mut cluster, disks)) = start(options()).await else {
-        return;
-    };
+    let (mut cluster, disks) = start(options()).await;
     let victim = cluster.follower().await;
     cluster.kill_replica(victim).await;
     // The replica may have deleted it before.
@@ -169,11 +163,10 @@ async fn a_replica_without_room_to_start_waits_for_it() {
 }
 
 #[tokio::test]
+#[ignore = "mounts a file system, which needs root"]
 async fn a_log_kept_for_others_makes_way_when_there_is_no_room() {
     let options = options().set("quorate.raft.snapshotEntries", 50);
-    let Some((cluster, disks)) = start(options).await else {
-        return;
-    };
+    let (cluster, disks) = start(options).await;
     for n in 0..200 {
         cluster.put(&format!("k/{n}"), "1").await;
     }
@@ -192,10 +185,9 @@ async fn a_log_kept_for_others_makes_way_when_there_is_no_room() {
 }
 
 #[tokio::test]
+#[ignore = "mounts a file system, which needs root"]
 async fn full_disks_refuse_writes_and_serve_reads() {
-    let Some((cluster, disks)) = start(options()).await else {
-        return;
-    };
+    let (cluster, disks) = start(options()).await;
     for disk in &disks {
         disk.fill();
     }
@@ -237,13 +229,12 @@ async fn full_disks_refuse_writes_and_serve_reads() {
 }
 
 #[tokio::test]
+#[ignore = "mounts a file system, which needs root"]
 async fn deleting_keys_and_compacting_ends_a_full_disk() {
     use quorate_rpc::proto::etcd::kv_client::KvClient;
     use quorate_rpc::proto::etcd::{CompactionRequest, DeleteRangeRequest, PutRequest};
 
-    let Some((cluster, disks)) = start(options()).await else {
-        return;
-    };
+    let (cluster, disks) = start(options()).await;
     let address = format!("http://{}", cluster.etcd_endpoints()[0]);
     let channel = tonic::transport::Endpoint::from_shared(address).unwrap();
     let client = KvClient::new(channel.connect_lazy());

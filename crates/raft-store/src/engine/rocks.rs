@@ -693,16 +693,12 @@ mod tests {
     struct SmallDisk(PathBuf);
 
     impl SmallDisk {
-        /// None when this process may not mount.
-        fn mount(folder: &Path) -> Option<Self> {
+        fn mount(folder: &Path) -> Self {
             let mut mount = Command::new("mount");
             let mount = mount.args(["-t", "tmpfs", "-o", "size=64m", "tmpfs"]);
             match mount.arg(folder).output() {
-                Ok(output) if output.status.success() => Some(Self(folder.to_owned())),
-                other => {
-                    println!("skipped: cannot mount a small file system: {other:?}");
-                    None
-                }
+                Ok(output) if output.status.success() => Self(folder.to_owned()),
+                other => panic!("cannot mount a small file system: {other:?}"),
             }
         }
 
@@ -724,12 +720,11 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "mounts a file system, which needs root"]
     fn a_full_disk_keeps_writes_waiting_until_there_is_room() {
         const ROWS: u8 = 100;
         let folder = tempfile::tempdir().unwrap();
-        let Some(disk) = SmallDisk::mount(folder.path()) else {
-            return;
-        };
+        let disk = SmallDisk::mount(folder.path());
         let lock = Arc::new(File::create(folder.path().join("LOCK")).unwrap());
         let options = Options {
             write_buffer_bytes: 1 << 20,

@@ -1,0 +1,16 @@
+#!/bin/sh
+# Checks for the Rust tools that only tests and lints need, and installs the test runner.
+set -eu
+# shellcheck source=scripts/packages.sh
+. "$(dirname "$0")/packages.sh"
+
+cargo fmt --version >/dev/null 2>&1 ||
+    fail "rustfmt is missing; install it with: rustup component add rustfmt"
+cargo clippy --version >/dev/null 2>&1 ||
+    fail "clippy is missing; install it with: rustup component add clippy"
+if ! cargo nextest --version >/dev/null 2>&1; then
+    echo "setup: installing cargo-nextest, the test runner (some minutes, once)"
+    # It runs in / and with another target directory, so that this project's flags do not apply.
+    (cd / && env -u CARGO_TARGET_DIR cargo install --locked cargo-nextest) ||
+        fail "cargo-nextest could not be installed; see https://nexte.st for other ways, then run make setup again"
+fi

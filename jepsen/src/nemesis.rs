@@ -117,6 +117,8 @@ kinds! {
     Latency "latency" Network,
     /// Connections between the leader and one follower are reset repeatedly, then refused.
     LinkReset "link-reset" Network,
+    /// A live data node's port refuses only the leader.
+    NodeRefuses "node-refuses" Network,
     /// The leader is killed, and another cluster serves at its addresses at once.
     Takeover "takeover" Network,
     /// A replica returns with a new IP address under its DNS name, and a new client address.
@@ -163,7 +165,12 @@ impl Kind {
     pub fn has_requirements(self) -> bool {
         matches!(
             self,
-            Kind::Latency | Kind::LinkReset | Kind::Takeover | Kind::NewAddress | Kind::DnsOutage
+            Kind::Latency
+                | Kind::LinkReset
+                | Kind::NodeRefuses
+                | Kind::Takeover
+                | Kind::NewAddress
+                | Kind::DnsOutage
         )
     }
 

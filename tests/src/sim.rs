@@ -34,6 +34,7 @@ mod own;
 mod own_reads;
 pub mod partitions;
 mod reader;
+mod refused_leader;
 pub mod replica;
 pub mod runner;
 mod settle;

@@ -6,6 +6,7 @@ pub(crate) mod balance;
 mod channels;
 pub(crate) mod gc;
 pub(crate) mod jobs;
+mod node_exits;
 mod node_reachability;
 mod nodes;
 mod object_check;
@@ -71,6 +72,7 @@ pub(crate) fn add_all(coordinator: &Arc<Coordinator>, scope: &Arc<Scope>, loops:
     );
     add_settled!("channels", channels::run);
     add!("data-nodes", nodes::run);
+    add!("data-node-exits", node_exits::run);
     add!("data-nodes-reached", node_reachability::run);
     add_settled!("tombstones", tombstones::run);
     add_settled!("gc", gc::run);

@@ -76,6 +76,9 @@ pub trait DataNodes: Send + Sync + 'static {
     /// Asks for the session of the data node at this address; none if it does not report one.
     async fn session(&self, address: &str, timeout: Duration) -> Result<Option<String>, NodeError>;
 
+    /// Whether the node's port refuses a new connection. A timeout or any other error does not count.
+    async fn refuses_connections(&self, address: &str, timeout: Duration) -> bool;
+
     /// Asks a data node of a Milvus for its state.
     async fn component_state(
         &self,

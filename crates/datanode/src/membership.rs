@@ -218,7 +218,7 @@ async fn tell_store(
 }
 
 /// Tells the coordinator that this node ends on purpose, so that it is not reported as missing. Its channels move once
-/// its lease has ended, or when it is back.
+/// the leader finds its port closed, or when it is back.
 pub(crate) async fn sign_off(node: &Node) {
     let (buffered_rows, buffered_bytes) = node.buffered_totals();
     let request = HeartbeatRequest {

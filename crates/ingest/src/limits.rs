@@ -89,29 +89,55 @@ impl StallTimeout {
 #[derive(Debug)]
 pub(crate) struct Backoff {
     next: Duration,
+    paused: Duration,
 }
 
 const PAUSE_FIRST: Duration = Duration::from_millis(10);
 const PAUSE_MAX: Duration = Duration::from_millis(500);
+/// A dead data node's channels move within this time. Until then, a long pause would add to the stall.
+const FAILOVER: Duration = Duration::from_secs(2);
+const FAILOVER_PAUSE_MAX: Duration = Duration::from_millis(100);
 
 impl Backoff {
     pub(crate) fn new() -> Backoff {
-        Backoff { next: PAUSE_FIRST }
+        Backoff {
+            next: PAUSE_FIRST,
+            paused: Duration::ZERO,
+        }
     }
 
     pub(crate) fn reset(&mut self) {
-        self.next = PAUSE_FIRST;
+        *self = Backoff::new();
     }
 
     pub(crate) async fn pause(&mut self) {
         tokio::time::sleep(self.next).await;
-        self.next = (self.next * 2).min(PAUSE_MAX);
+        self.paused += self.next;
+        let limit = if self.paused < FAILOVER {
+            FAILOVER_PAUSE_MAX
+        } else {
+            PAUSE_MAX
+        };
+        self.next = (self.next * 2).min(limit);
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn pauses_stay_short_during_a_failover() {
+        let (mut backoff, started) = (Backoff::new(), Instant::now());
+        while started.elapsed() < FAILOVER {
+            assert!(backoff.next <= FAILOVER_PAUSE_MAX);
+            backoff.pause().await;
+        }
+        for _ in 0..4 {
+            backoff.pause().await;
+        }
+        assert_eq!(backoff.next, PAUSE_MAX);
+    }
 
     #[tokio::test(start_paused = true)]
     async fn rows_go_no_faster_than_the_rate() {

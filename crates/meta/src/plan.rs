@@ -16,6 +16,7 @@ pub mod handoff;
 pub mod import;
 pub mod index_build;
 pub mod new_files;
+pub mod node_exit;
 pub mod node_shortage;
 pub mod property;
 mod reason;

@@ -138,8 +138,11 @@ impl Nodes {
         let Some(address) = address.map(|node| node.address) else {
             return Ok(None);
         };
-        let index = (0..self.len()).find(|at| self.address(*at).is_ok_and(|own| own == address));
-        Ok(index.map(|index| (index, what)))
+        Ok(self.index_of(&address).map(|index| (index, what)))
+    }
+
+    pub(super) fn index_of(&self, address: &str) -> Option<usize> {
+        (0..self.len()).find(|at| self.address(*at).is_ok_and(|own| own == address))
     }
 }
 

@@ -97,6 +97,8 @@ pub enum Act {
     Latency(Duration),
     /// The connections between the leader and this follower are reset and refused.
     LinkReset(usize),
+    /// The data node with the most channels refuses the leader's connections.
+    NodeRefuses,
     /// Another cluster takes over this leader's address.
     Takeover(usize),
     /// A replica returns with another IP address.
@@ -206,6 +208,7 @@ pub fn plan(kind: Kind, aim: Aim, view: View, rng: &mut StdRng) -> Fault {
             target = (view.leader + rng.random_range(1..view.replicas)) % view.replicas;
             Act::LinkReset(target)
         }
+        Kind::NodeRefuses => Act::NodeRefuses,
         Kind::Takeover => {
             target = view.leader;
             Act::Takeover(target)
@@ -252,7 +255,9 @@ pub fn plan(kind: Kind, aim: Aim, view: View, rng: &mut StdRng) -> Fault {
         (Act::StallDisks(replicas), _) => format!("{} replicas", replicas.len()),
         (Act::Latency(round_trip), _) => format!("all replicas, {round_trip:?}"),
         (_, Kind::KillAll | Kind::Blackout | Kind::Rolling) => "all replicas".to_owned(),
-        (_, Kind::MidFlush | Kind::MidCompaction) => "a busy data node".to_owned(),
+        (_, Kind::MidFlush | Kind::MidCompaction | Kind::NodeRefuses) => {
+            "a busy data node".to_owned()
+        }
         (_, Kind::StoreSlow | Kind::StoreErrors | Kind::StoreGone) => "object store".to_owned(),
         (Act::Member | Act::EtcdMember(_), _) => "one more replica".to_owned(),
         (_, Kind::Ring) => "all hosts".to_owned(),

@@ -6,6 +6,7 @@ mod dns_outage;
 mod latency;
 mod link_reset;
 mod new_address;
+mod node_refuses;
 mod require;
 mod takeover;
 mod wipe;
@@ -29,6 +30,7 @@ use crate::net::{Cut, Network, Resolver, Wire};
 use crate::process::Process;
 use crate::store::ObjectStore;
 use link_reset::BrokenLink;
+use node_refuses::RefusingNode;
 pub use require::Violation;
 pub use wipe::VARIABLES as WIPE_VARIABLES;
 
@@ -87,6 +89,7 @@ pub struct Rig {
     /// The other cluster, during a takeover.
     foreign: Option<Foreign>,
     broken_link: Option<BrokenLink>,
+    refusing_node: Option<RefusingNode>,
     /// A DNS lookup that waits for the resolver.
     lookup: Option<Process>,
     violations: Vec<Violation>,
@@ -135,6 +138,7 @@ impl Rig {
             wire: None,
             foreign: None,
             broken_link: None,
+            refusing_node: None,
             lookup: None,
             violations: Vec::new(),
             resolver,
@@ -328,6 +332,7 @@ impl Rig {
             // Its proof is the measured round trip.
             Act::Latency(_) => drop(self.mend().await?),
             Act::LinkReset(follower) => return self.restore_link(*follower).await,
+            Act::NodeRefuses => return self.accept_leader().await,
             Act::Takeover(leader) => return self.end_takeover(*leader).await,
             Act::NewAddress(replica) => self.move_back(*replica).await?,
             Act::DnsOutage(leader) => return self.end_dns_outage(*leader),

@@ -28,6 +28,8 @@ use super::world::Place;
 /// What a simulated data node answers to what only a Milvus's does.
 const NO_IMPORTS: &str = "it imports no files";
 
+const REFUSED: &str = "connection refused";
+
 /// The data nodes as one run of a replica reaches them.
 pub(super) struct SimDataNodes {
     pub(super) cluster: Arc<Cluster>,
@@ -59,10 +61,10 @@ impl SimDataNodes {
             if !world.carry(own, place, what).await {
                 futures::future::pending::<()>().await;
             }
-            let answer = if node.is_up() {
+            let answer = if node.is_up() && !world.is_refused(own, place) {
                 work(node)
             } else {
-                Err("connection refused".to_owned())
+                Err(REFUSED.to_owned())
             };
             self.cluster
                 .springs_at(Point::Called(what), self.own, node.number);
@@ -88,6 +90,11 @@ impl DataNodes for SimDataNodes {
         // A simulated node counts its registrations itself, so its session is not needed.
         self.call(address, "who is there", timeout, |_| Ok(None))
             .await
+    }
+
+    async fn refuses_connections(&self, address: &str, timeout: Duration) -> bool {
+        let connected = self.call(address, "connect", timeout, |_| Ok(())).await;
+        connected.is_err_and(|error| error.problem == REFUSED)
     }
 
     async fn notify_channel(

@@ -68,6 +68,32 @@ async fn channels_spread_and_move_when_their_node_dies() {
     cluster.is_equal_everywhere().await;
 }
 
+// Rule 5.7
+#[tokio::test]
+async fn channels_of_a_killed_node_move_without_waiting_for_its_lease() {
+    // The lease outlasts every wait of this test.
+    let options = Options::new(3, 3).set("quorate.node.lease", "3600s");
+    let mut cluster = Cluster::start(options).await;
+    let collection = cluster.create_collection("docs", 3).await;
+    for name in &collection.channels {
+        cluster.watched(name, None).await;
+    }
+    let survivor = id_of(&cluster, 2).await.unwrap();
+    cluster.kill_data_node(0).await;
+    until("the dead node is removed", async || {
+        id_of(&cluster, 0).await.is_none().then_some(())
+    })
+    .await;
+
+    // The next leader never hears from this one.
+    let leader = cluster.leader().await;
+    cluster.kill_data_node(1).await;
+    cluster.kill_replica(leader).await;
+    for name in &collection.channels {
+        cluster.watched(name, Some(survivor)).await;
+    }
+}
+
 // Rule 5.2
 #[tokio::test]
 async fn without_data_nodes_channels_wait_for_one() {

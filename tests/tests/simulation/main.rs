@@ -6,6 +6,7 @@
 
 mod clocks;
 mod crashes;
+mod dead_nodes;
 mod drains;
 mod etcd;
 mod event_times;

@@ -1,9 +1,11 @@
 //! What the leader has learned from data nodes and index nodes.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use quorate_meta::DataNodeId;
+use quorate_meta::plan::node_exit::NodeActivity;
 use quorate_replica::machine::LeaseClock;
 use quorate_rpc::proto::quorate::node::Speeds;
 use serde_json::Value;
@@ -14,6 +16,10 @@ use tokio::time::Instant;
 pub struct NodeLease {
     /// The time of the last heartbeat, or else the start of the epoch, on the [`LeaseClock`].
     pub renewed: Instant,
+    /// When the last time tick arrived, on the same clock.
+    pub ticked: Option<Instant>,
+    /// The time between the last two time ticks.
+    pub tick_interval: Option<Duration>,
     /// The number of rows that the node buffers in memory.
     pub buffered_rows: u64,
     /// The number of bytes that the node buffers in memory.
@@ -29,10 +35,21 @@ impl NodeLease {
     pub fn begin(clock: &LeaseClock) -> Self {
         Self {
             renewed: clock.now(),
+            ticked: None,
+            tick_interval: None,
             buffered_rows: 0,
             buffered_bytes: 0,
             problem: String::new(),
             speeds: None,
+        }
+    }
+
+    /// The node's activity as of `now` on the [`LeaseClock`].
+    pub fn activity(&self, now: Instant) -> NodeActivity {
+        NodeActivity {
+            heartbeat_age: now.saturating_duration_since(self.renewed),
+            tick_age: self.ticked.map(|at| now.saturating_duration_since(at)),
+            tick_interval: self.tick_interval,
         }
     }
 }

@@ -141,6 +141,15 @@ impl Scope {
         });
     }
 
+    /// Records that a data node has sent time ticks. They show that it runs, but do not renew its lease.
+    pub(crate) fn note_tick(&self, node: DataNodeId) {
+        let now = self.lease_clock.now();
+        if let Some(lease) = self.leases.lock().get_mut(&node) {
+            let previous = lease.ticked.replace(now);
+            lease.tick_interval = previous.map(|at| now.saturating_duration_since(at));
+        }
+    }
+
     /// Whether any data node can be given work.
     pub fn has_live_nodes(&self) -> bool {
         self.has_live_nodes_within(self.node_lease)

@@ -1,6 +1,7 @@
 //! The gRPC client for data nodes.
 
 use std::collections::BTreeMap;
+use std::io::ErrorKind;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -28,6 +29,7 @@ use quorate_rpc::proto::milvus::milvus::{
 };
 use quorate_rpc::status::{self, SESSION_KEY};
 use quorate_rpc::{ClientTls, MessageCodec};
+use tokio::net::TcpStream;
 use tokio::runtime::Handle;
 use tonic::codegen::http::uri::PathAndQuery;
 use tonic::transport::Channel;
@@ -172,6 +174,14 @@ impl DataNodes for GrpcDataNodes {
         let told = self.component_info(address, timeout).await?.extra_info;
         let session = told.into_iter().find(|pair| pair.key == SESSION_KEY);
         Ok(session.map(|pair| pair.value))
+    }
+
+    async fn refuses_connections(&self, address: &str, timeout: Duration) -> bool {
+        let Ok((_, host)) = self.options(address) else {
+            return false;
+        };
+        let connected = tokio::time::timeout(timeout, TcpStream::connect(host)).await;
+        matches!(connected, Ok(Err(error)) if error.kind() == ErrorKind::ConnectionRefused)
     }
 
     async fn component_state(

@@ -162,16 +162,16 @@ impl Coordinator {
             scope.propose_unfenced(command).await?;
         }
         scope.confirm_soon().await?;
-        scope.leases.lock().insert(
-            node,
-            NodeLease {
-                renewed: scope.lease_clock.now(),
-                buffered_rows: request.buffered_rows,
-                buffered_bytes: request.buffered_bytes,
-                problem: truncate_reason(&request.problem).into_owned(),
-                speeds: request.speeds,
-            },
-        );
+        {
+            let mut leases = scope.leases.lock();
+            let begin = || NodeLease::begin(&scope.lease_clock);
+            let lease = leases.entry(node).or_insert_with(begin);
+            lease.renewed = scope.lease_clock.now();
+            lease.buffered_rows = request.buffered_rows;
+            lease.buffered_bytes = request.buffered_bytes;
+            lease.problem = truncate_reason(&request.problem).into_owned();
+            lease.speeds = request.speeds;
+        }
         Ok(HeartbeatResponse {
             certificate_roles: self.settings().certificate_roles.clone(),
         })

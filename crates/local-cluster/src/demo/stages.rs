@@ -161,7 +161,6 @@ impl Demo {
             killed.elapsed(),
         );
 
-        quorate_runtime::stderr::tell!("           its channels move when its 5 s lease expires …");
         let ingested = ingest.await??;
         let seen = ingested.progress.clone();
         self.note(

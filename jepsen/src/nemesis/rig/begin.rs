@@ -124,6 +124,7 @@ impl Rig {
             }
             Act::Latency(round_trip) => self.move_apart(*round_trip, is_alone).await?,
             Act::LinkReset(follower) => self.break_link(*follower).await?,
+            Act::NodeRefuses => self.refuse_leader().await?,
             Act::Takeover(leader) => self.take_over(*leader).await?,
             Act::NewAddress(replica) => self.move_away(*replica).await?,
             Act::DnsOutage(leader) => self.begin_dns_outage(*leader).await?,

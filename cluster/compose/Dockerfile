@@ -35,7 +35,7 @@ ARG BUILD_COMMIT
 ARG SOURCE_URL
 LABEL org.opencontainers.image.title="Quorate" \
     org.opencontainers.image.description="A Raft-replicated metadata service for Milvus and a replacement for etcd v3" \
-    org.opencontainers.image.version="0.2.0" \
+    org.opencontainers.image.version="0.3.0" \
     org.opencontainers.image.revision="$BUILD_COMMIT" \
     org.opencontainers.image.source="$SOURCE_URL" \
     org.opencontainers.image.licenses="Apache-2.0"

@@ -2,7 +2,7 @@
 # (dataNodes.objectStore or dataNodes.volume) and certificates (tls). docs/helm.md shows both.
 image:
   repository: quorate
-  tag: "0.2.0"
+  tag: "0.3.0"
   pullPolicy: IfNotPresent
   # Secrets for a private registry: [{name: …}]
   pullSecrets: []

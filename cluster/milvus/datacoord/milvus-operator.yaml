@@ -27,7 +27,7 @@ spec:
       sidecars:
         - name: quorate-sidecar
           # The image of Quorate's chart.
-          image: registry.example.net/quorate:0.2.0
+          image: registry.example.net/quorate:0.3.0
           args: [sidecar, "--endpoints=quorate-0.quorate-peers:2379,quorate-1.quorate-peers:2379,quorate-2.quorate-peers:2379"]
           resources:
             requests: {cpu: 50m, memory: 32Mi}

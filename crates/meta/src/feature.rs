@@ -4,8 +4,7 @@
 //! command, outcome or stored field takes effect only at a given level, and the leader raises the level once every
 //! member supports it. The level never decreases.
 //!
-//! The changes of a release normally share one level, and nothing is added to a level after its release. Levels 5, 6
-//! and 7 are the exception: all three belong to the release after 0.1.0. All three are frozen (ADR 14).
+//! Every level up to [`RELEASED`] is frozen. The changes of the next release share the level after it (ADR 14).
 //!
 //! ```
 //! # let state = quorate_meta::State::new();
@@ -17,7 +16,10 @@
 //! ```
 
 /// The highest level this release supports.
-pub const SUPPORTED: u32 = 7;
+pub const SUPPORTED: u32 = 8;
+
+/// The highest level of the last release. Nothing may be added to it.
+pub const RELEASED: u32 = 7;
 
 /// Level 1: a compaction's result is checked against the deleted rows its data node counted, not against the number of
 /// deletes, of which one may hit many rows.

@@ -2,7 +2,50 @@
 
 use super::*;
 use crate::command::{EntryError, decode_entry, encode_entry};
-use crate::feature::SUPPORTED;
+use crate::feature::{RELEASED, SUPPORTED};
+
+/// The field numbers in `Stamped.command` at level [`RELEASED`]. Only a release changes this list.
+const RELEASED_COMMANDS: &[std::ops::RangeInclusive<u32>] = &[
+    10..=23,
+    30..=36,
+    40..=46,
+    50..=53,
+    60..=61,
+    70..=74,
+    80..=85,
+    90..=94,
+    100..=103,
+    110..=111,
+    115..=118,
+    120..=120,
+    130..=136,
+    140..=143,
+    150..=153,
+];
+
+#[test]
+fn a_command_that_the_last_release_lacks_needs_a_higher_level() {
+    let mut store = Store::new();
+    store.done(raise(RELEASED));
+    for number in 3..20_000 {
+        let mut encoded = Vec::new();
+        prost::encoding::bytes::encode(number, &Bytes::new(), &mut encoded);
+        let stamped: pb::Stamped = prost::Message::decode(&encoded[..]).unwrap();
+        if RELEASED_COMMANDS.iter().any(|it| it.contains(&number)) {
+            assert!(stamped.command.is_some(), "command {number} was removed");
+        } else if let Some(command) = stamped.command {
+            assert!(
+                SUPPORTED > store.state.feature_level(),
+                "command {number} needs a new level"
+            );
+            let outcome = store.run(command);
+            assert!(
+                matches!(&outcome, CommandOutcome::Rejected(_, why) if why.contains("until every replica supports")),
+                "command {number} could reach a replica of the last release: {outcome:?}"
+            );
+        }
+    }
+}
 
 // Rule 9.9
 #[test]

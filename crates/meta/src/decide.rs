@@ -15,13 +15,14 @@ mod epoch;
 mod etcd;
 mod events;
 mod expiry;
+mod expiry_events;
 mod gc;
 mod index;
 mod job_attempts;
 mod late_deletes;
 mod members;
 mod milvus_move;
-mod milvus_name;
+mod milvus_sync;
 mod node;
 mod replicas;
 mod restorable;
@@ -70,7 +71,7 @@ impl LogPos {
 pub enum RejectReason {
     /// Proposed by a leader of another term than the entry's.
     Fenced = 1,
-    /// The segment's files have changed since the proposer read them: it must read them again.
+    /// A segment's files or a collection's properties have changed since the proposer read them: it must read them again.
     FilesChanged = 2,
     /// Some of the rows are stored already.
     RowsStored = 3,
@@ -289,7 +290,8 @@ impl State {
             Command::TakeIndexes(cmd) => milvus_move::take_indexes(self, cmd, out),
             Command::TakeSegments(cmd) => milvus_move::take_segments(self, ctx, cmd, out),
             Command::LinkSegments(cmd) => milvus_move::link(self, cmd, out),
-            Command::SyncCollection(cmd) => milvus_name::sync(self, cmd, out),
+            Command::SyncCollection(cmd) => milvus_sync::sync(self, ctx, cmd, out),
+            Command::SetMilvusProperties(cmd) => milvus_sync::set_properties(self, ctx, cmd, out),
             Command::ForgetMilvus(cmd) => milvus_move::forget(self, cmd, out),
             Command::PublishMembers(cmd) => members::publish(self, cmd, out),
             Command::UpdateBackup(cmd) => backup::update(self, ctx, cmd, out),

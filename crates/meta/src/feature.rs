@@ -147,6 +147,15 @@ pub const HELD_JUMPS: u32 = 7;
 /// Level 7: replicas upgrade their data directories to format 7, which has entry files and blob files.
 pub const VALUE_FILES: u32 = 7;
 
+/// Level 8: Milvus's collections store their properties, each with its source.
+pub const MILVUS_PROPERTIES: u32 = 8;
+
+/// Level 8: TTL changes and the removal of expired rows are events.
+pub const EXPIRY_EVENTS: u32 = 8;
+
+/// Level 8: a partition that RootCoord drops is dropped with its segments.
+pub const MILVUS_PARTITION_DROPS: u32 = 8;
+
 /// A level that only a newer release supports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(

@@ -15,6 +15,7 @@ pub mod gc;
 pub mod handoff;
 pub mod import;
 pub mod index_build;
+pub mod milvus_properties;
 pub mod new_files;
 pub mod node_exit;
 pub mod node_shortage;

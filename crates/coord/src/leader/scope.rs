@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use quorate_leadership::Epoch;
+use quorate_meta::plan::milvus_properties::Evidence;
 use quorate_meta::{DataNodeId, Ts};
 use quorate_replica::Consensus;
 use quorate_replica::machine::LeaseClock;
@@ -71,6 +72,8 @@ pub struct Scope {
     pub moves_milvus: watch::Sender<bool>,
     /// How many builds each of Milvus's index nodes runs at a time.
     pub(crate) index_slots: IndexSlots,
+    /// By collection: a revision of RootCoord's key, and how far its properties can be trusted.
+    pub(crate) property_evidence: Mutex<BTreeMap<i64, (i64, Evidence)>>,
     /// Missing and truncated files.
     pub(crate) object_findings: ObjectFindings,
     /// Wakes the sweep that copies deltalogs to the segments of Milvus.
@@ -118,6 +121,7 @@ impl Scope {
             milvus_step: tokio::sync::Mutex::default(),
             moves_milvus: watch::Sender::new(moves_milvus),
             index_slots: IndexSlots::default(),
+            property_evidence: Mutex::default(),
             object_findings,
             uncopied_deltalogs: tokio::sync::Notify::new(),
             node_lease: policy.node_lease,

@@ -38,7 +38,7 @@ use findings::Findings;
 use scan::Scan;
 use strays::Strays;
 
-pub use super::stored::{DecodedKey, HeldCollection, KeySource, decode_key};
+pub use super::stored::{DecodedKey, HeldCollection, KeySource, PropertyReport, decode_key};
 pub use checks::{Check, Severity};
 pub use findings::{EXAMPLES_MAX, counted, format_age};
 pub use quorate_etcd_server::{EtcdError, EtcdResult};
@@ -141,6 +141,9 @@ async fn examine_once(patient: &Patient<'_>) -> Result<MilvusReport, DoctorError
         let compared = inventory.compare(objects, &catalog, &totals, strays, &mut findings);
         (report.files, report.storage) = compared.await?;
     }
+    if catalog.has_held_rows {
+        add_properties(&patient.source.held_properties().await?, &mut findings);
+    }
     list_not_checked(&catalog, has_files, &mut findings);
     let survey = std::mem::take(&mut catalog.survey);
     // The recheck reads its own.
@@ -149,6 +152,20 @@ async fn examine_once(patient: &Patient<'_>) -> Result<MilvusReport, DoctorError
     survey.finish(&mut report, &mut findings);
     findings.finish(&mut report);
     Ok(report)
+}
+
+fn add_properties(report: &PropertyReport, findings: &mut Findings) {
+    for text in &report.differences {
+        findings.add(Check::PropertiesDiffer, text);
+    }
+    for text in &report.invalid {
+        findings.add(Check::InvalidProperty, text);
+    }
+    if let Some(problem) = &report.not_served {
+        findings.not_checked(format!(
+            "the collection properties in RootCoord's memory: {problem}"
+        ));
+    }
 }
 
 /// What no run can find, and what this one had no access to.

@@ -43,6 +43,8 @@ pub(crate) mod table {
     /// What holds all of the above.
     pub const ALL: [&str; 3] = [OWN_ROOT, INDEXES, BUILDS];
 
+    /// RootCoord keeps each version of a key below this prefix, as `KEY_tsTIMESTAMP`. It loads them when it starts.
+    pub const HISTORY: &str = "snapshots";
     /// RootCoord's collections, by database.
     pub const COLLECTIONS: &str = "root-coord/database/collection-info";
     /// Those that were created before there were databases.

@@ -9,3 +9,5 @@ pub(crate) use quorate_rpc::proto::milvus::index::{FieldIndex, SegmentIndex};
 pub(super) const DELETED: &[u8] = "\u{26fc}".as_bytes();
 /// The state of a collection, partition or alias that is being created. Higher states are those of a drop.
 pub(super) const CREATING: i32 = 1;
+/// The state that RootCoord stores when it accepts a drop.
+pub(super) const DROPPING: i32 = 2;

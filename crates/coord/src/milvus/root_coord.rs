@@ -5,6 +5,8 @@ mod client;
 mod clock;
 pub(crate) mod collections;
 pub(crate) mod follow;
+mod properties;
+mod property_check;
 mod records;
 mod unknown;
 
@@ -90,6 +92,12 @@ impl Coordinator {
 
     /// Where the RootCoord of the Milvus runs.
     async fn root_coord_address(&self) -> std::result::Result<String, String> {
+        let address = self.root_coord_session().await?.map(|(address, _)| address);
+        address.ok_or_else(|| "Milvus has no running RootCoord".to_owned())
+    }
+
+    /// The address of the active RootCoord, and the revision at which it became active.
+    async fn root_coord_session(&self) -> std::result::Result<Option<(String, i64)>, String> {
         if self.state().is_drill() {
             return Err(
                 "this cluster was restored as a drill, and does not contact Milvus".to_owned(),
@@ -102,8 +110,9 @@ impl Coordinator {
         };
         let found = self.etcd.range(request).await;
         let found = found.map_err(|error| error.to_string())?.kvs;
-        let address = found.first().and_then(|kv| session_address(&kv.value));
-        address.ok_or_else(|| "Milvus has no running RootCoord".to_owned())
+        Ok(found
+            .first()
+            .and_then(|kv| Some((session_address(&kv.value)?, kv.create_revision))))
     }
 
     /// The time by which rows are stamped that are written now.
@@ -221,8 +230,7 @@ impl Coordinator {
             partitions: partition_rows(partitions),
             ..self.announcement(announced)
         });
-        scope.propose_unfenced(command).await?;
-        self.take_over_ttl(scope, id, &told.properties).await
+        scope.propose_unfenced(command).await.map(drop)
     }
 }
 

@@ -95,9 +95,11 @@ impl Mode {
         self.milvus().map_or("", |config| &config.root_path)
     }
 
-    /// Seconds that rows live in collections without a TTL of their own; `None`: for ever.
-    pub(crate) fn default_ttl(&self) -> Option<u64> {
-        self.milvus()?.entity_expiration
+    /// The TTL in seconds of collections without their own; 0 = none.
+    pub(crate) fn default_ttl(&self) -> u64 {
+        self.milvus()
+            .and_then(|it| it.entity_expiration)
+            .unwrap_or(0)
     }
 
     /// Segments with fewer rows count as indexed without a build.

@@ -21,7 +21,7 @@ use crate::coordinator::Coordinator;
 
 pub(super) use collections::{RootCatalog, StoredCollection, table_values};
 pub use display::{DecodedKey, decode_key};
-pub use held::HeldCollection;
+pub use held::{HeldCollection, PropertyReport};
 pub(super) use row::{Column, Mark, Row, State};
 pub(super) use segments::{
     FILE_TABLES, Flaw, SegmentPage, StoredSegments, files_between, next_segments,
@@ -45,6 +45,11 @@ pub trait KeySource: Send + Sync {
     fn held_collections(&self, _root_path: &str) -> Option<Vec<HeldCollection>> {
         None
     }
+
+    /// Compares the properties of those collections with Milvus's.
+    async fn held_properties(&self) -> EtcdResult<PropertyReport> {
+        Ok(PropertyReport::default())
+    }
 }
 
 #[async_trait]
@@ -56,6 +61,10 @@ impl KeySource for Coordinator {
     fn held_collections(&self, root_path: &str) -> Option<Vec<HeldCollection>> {
         let is_served = self.settings().mode.root_path().trim_end_matches('/') == root_path;
         is_served.then(|| held::held_collections(self))
+    }
+
+    async fn held_properties(&self) -> EtcdResult<PropertyReport> {
+        Ok(self.check_properties().await?)
     }
 }
 

@@ -93,6 +93,7 @@ pub(super) fn create(
         own,
         of_root_coord: false,
         milvus: None,
+        milvus_properties: None,
         remains: Remains::Unspecified.into(),
     }));
     for name in &cmd.channels {
@@ -134,15 +135,27 @@ pub(super) fn alter(
     let Some(row) = state.live_collection(CollectionId(cmd.id)) else {
         return no_collection(cmd.id);
     };
-    let own = match owned(state, row.own.as_ref(), &cmd.set, &cmd.unset) {
+    alter_row(state, ctx, pb::CollectionRow::clone(row), cmd, out)
+}
+
+/// Stores `row` with the settings of `cmd`.
+pub(super) fn alter_row(
+    state: &State,
+    ctx: Ctx,
+    mut row: pb::CollectionRow,
+    cmd: &pb::AlterCollection,
+    out: &mut Delta,
+) -> CommandOutcome {
+    row.own = match owned(state, row.own.as_ref(), &cmd.set, &cmd.unset) {
         Ok(own) => own,
         Err(refusal) => return refusal,
     };
-    if own == row.own {
+    if state
+        .collection(CollectionId(cmd.id))
+        .is_some_and(|before| **before == row)
+    {
         return CommandOutcome::Already(reply(cmd.id));
     }
-    let mut row = pb::CollectionRow::clone(row);
-    row.own = own;
     expiry::spare(state, ctx, &row, out);
     out.changes.push(StateChange::Collection(row));
     // Segments may be due for sealing under the new settings.

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use super::{Ctx, LogPos};
+use super::{Ctx, LogPos, expiry_events};
 use crate::command::Command;
 use crate::feature;
 use crate::id::{CollectionId, DataNodeId};
@@ -45,6 +45,8 @@ pub(super) fn tell(state: &State, ctx: Ctx, command: &Command, out: &mut Delta) 
     if let Command::NoteReplicas(note) = command {
         told.extend(super::replicas::new_outage(state, note));
     }
+    let aggregate = |event| expiry_events::aggregate(state, ctx.now, event, out);
+    let told: Vec<EventRow> = told.into_iter().filter_map(aggregate).collect();
     if !told.is_empty() {
         let wall_ms = time_to_store(state, level, ctx.pos.wall_ms);
         record(state, ctx.now, wall_ms, told, out);
@@ -74,7 +76,12 @@ fn add_events_of(
         }
         StateChange::Node(node) => told.extend(node_came_or_went(state, command, node)),
         StateChange::ForgetNode(id) => told.extend(node_left(state, command, *id)),
-        StateChange::Collection(row) => add_drops(state, row, told),
+        StateChange::Collection(row) => {
+            add_drops(state, row, told);
+            if state.feature_level() >= feature::EXPIRY_EVENTS {
+                expiry_events::add_events(state, row, told);
+            }
+        }
         StateChange::Index(row) => told.extend(index_dropped(state, row)),
         StateChange::Compaction(task) => told.extend(compaction_failed(command, task)),
         StateChange::Build(build) => told.extend(build_failed(state, command, build)),

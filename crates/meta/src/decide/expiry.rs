@@ -4,11 +4,13 @@ use super::collection::no_collection;
 use super::segment::dropped;
 use super::{Ctx, RejectReason, changed, compaction, reject};
 use crate::command::CommandOutcome;
-use crate::feature::COLLECTION_SETTINGS;
+use crate::feature::{COLLECTION_SETTINGS, MILVUS_PROPERTIES};
 use crate::id::{CollectionId, SegmentId};
+use crate::model::channel::belongs_to_served_milvus;
 use crate::model::{Level, Segment, SegmentState};
 use crate::pb;
-use crate::plan::expiry::{expiry_cutoff, has_ended};
+use crate::plan::expiry::{expiry_cutoff, has_ended, ttl_ms};
+use crate::plan::milvus_properties::is_shorter;
 use crate::state::{Delta, State, StateChange, StateEvent};
 use crate::time::Ts;
 
@@ -32,7 +34,14 @@ pub(super) fn refuse_living(
         true => before == 0 && ttl_ms == 0,
         false => before <= expiry_cutoff(state, collection, ctx.now).0,
     };
-    (!allowed).then(|| living(before))
+    let is_outdated =
+        ctx.checks_since(state, MILVUS_PROPERTIES) && has_outdated_ttl(plan, collection);
+    (!allowed || is_outdated).then(|| living(before))
+}
+
+/// Milvus's data nodes ignore a plan's cutoff, and subtract its TTL from the time at which they execute it.
+fn has_outdated_ttl(plan: &pb::StartCompaction, row: &pb::CollectionRow) -> bool {
+    belongs_to_served_milvus(row) && is_shorter(plan.ttl_ms, ttl_ms(row).unwrap_or(0))
 }
 
 /// Cancels compactions that would remove rows which have not expired by the new `row` of their collection.
@@ -40,7 +49,9 @@ pub(super) fn spare(state: &State, ctx: Ctx, row: &pb::CollectionRow, out: &mut 
     let limit = expiry_cutoff(state, row, ctx.now);
     let reason = "the rows of its collection live longer now";
     compaction::cancel(state, ctx, out, reason, |plan| {
-        plan.collection_id == row.id && plan.expired_before > limit.0
+        let is_outdated =
+            || state.feature_level() >= MILVUS_PROPERTIES && has_outdated_ttl(plan, row);
+        plan.collection_id == row.id && (plan.expired_before > limit.0 || is_outdated())
     });
 }
 

@@ -5,6 +5,7 @@ use super::compaction::kind_name;
 use super::node_label;
 use crate::id::DataNodeId;
 use crate::pb::{CompactionKind, EventCode, EventRow, NodeRole};
+use crate::plan::expiry::format_ttl;
 use crate::text::format_duration;
 
 /// What an event is about. The number of events is limited for each kind, so that many of one push out no others.
@@ -28,11 +29,15 @@ pub enum EventKind {
     Release,
     /// An operator did something.
     Action,
+    /// A collection's TTL changed.
+    Ttl,
+    /// Expired rows were removed.
+    Expiry,
 }
 
 impl EventKind {
     /// All kinds.
-    pub const ALL: [Self; 9] = [
+    pub const ALL: [Self; 11] = [
         Self::Leader,
         Self::Replica,
         Self::DataNode,
@@ -42,6 +47,8 @@ impl EventKind {
         Self::Keys,
         Self::Release,
         Self::Action,
+        Self::Ttl,
+        Self::Expiry,
     ];
 
     /// The name that people and scripts use.
@@ -56,6 +63,8 @@ impl EventKind {
             Self::Keys => "keys",
             Self::Release => "release",
             Self::Action => "action",
+            Self::Ttl => "ttl",
+            Self::Expiry => "expiry",
         }
     }
 
@@ -84,6 +93,8 @@ impl EventKind {
             EventCode::KeysDeleted => Self::Keys,
             EventCode::LevelRaised | EventCode::ReleaseChanged => Self::Release,
             EventCode::Action => Self::Action,
+            EventCode::TtlChanged => Self::Ttl,
+            EventCode::RowsExpired => Self::Expiry,
         })
     }
 }
@@ -175,6 +186,15 @@ impl EventRow {
                 format!("replica {id} now runs {name}; it previously ran {text}")
             }
             EventCode::Action => format!("action {id} of the audit trail"),
+            EventCode::TtlChanged => {
+                let [old, new] = [of.unsigned_abs(), *count].map(format_ttl);
+                format!(
+                    "the TTL of collection {name} ({id}) changed from {old} to {new}; source: {text}"
+                )
+            }
+            EventCode::RowsExpired => format!(
+                "{count} expired rows of collection {name} ({id}) were removed within an hour; TTL: {of} s; source: {text}"
+            ),
         }
     }
 
@@ -246,7 +266,7 @@ mod tests {
 
     #[test]
     fn every_event_has_a_kind_and_a_name_for_scripts() {
-        let codes = (1..100).filter_map(|code| EventCode::try_from(code).ok());
+        let codes = (1..200).filter_map(|code| EventCode::try_from(code).ok());
         let rows: Vec<EventRow> = codes.map(row).collect();
         for kind in EventKind::ALL {
             assert!(rows.iter().any(|row| EventKind::of(row) == Some(kind)));

@@ -16,6 +16,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::PlanPolicy;
+use super::milvus_properties::is_auto_compaction_disabled;
 use crate::id::{CollectionId, PartitionId, SegmentId};
 use crate::model::{Level, Segment};
 use crate::pb::{self, CompactionKind};
@@ -186,7 +187,8 @@ pub fn plan_group(
     forced: bool,
 ) -> GroupPlan {
     let mut plan = GroupPlan::default();
-    if !forced && is_auto_compaction_disabled(state, group.collection) {
+    let collection = state.collection(group.collection);
+    if !forced && collection.is_some_and(|row| is_auto_compaction_disabled(row)) {
         let all = candidates(state, group, now, policy, &mut plan.skipped);
         plan.skipped
             .extend(all.iter().map(|it| (it.id, SkipReason::Disabled)));
@@ -217,13 +219,6 @@ pub fn plan_group(
         rewrite(group, candidates, now, policy, forced, &mut plan);
     }
     plan
-}
-
-fn is_auto_compaction_disabled(state: &State, collection: CollectionId) -> bool {
-    let milvus = state
-        .collection(collection)
-        .and_then(|row| row.milvus.as_ref());
-    milvus.is_some_and(|it| it.auto_compaction_disabled)
 }
 
 /// The live task on a channel that hands out deletes (`level0`), or one that rewrites segments.

@@ -39,6 +39,51 @@ pub fn ttl_ms(row: &pb::CollectionRow) -> Option<u64> {
     (seconds > 0).then(|| seconds.saturating_mul(1000))
 }
 
+/// A collection's TTL in seconds; 0 = none.
+pub fn ttl_seconds(row: &pb::CollectionRow) -> u64 {
+    ttl_ms(row).unwrap_or(0) / 1000
+}
+
+/// A TTL in seconds, for messages.
+pub fn format_ttl(seconds: u64) -> String {
+    match seconds {
+        0 => "none".to_owned(),
+        _ => format!("{seconds} s"),
+    }
+}
+
+/// The command that gives a collection this TTL; 0 = none.
+pub fn set_ttl(id: i64, seconds: u64) -> pb::AlterCollection {
+    let key = TTL.to_owned();
+    let (set, unset) = match seconds {
+        0 => (Vec::new(), vec![key]),
+        value => (vec![pb::Property { key, value }], Vec::new()),
+    };
+    pb::AlterCollection { id, set, unset }
+}
+
+/// Estimates how many of the `missing` rows of a compaction had expired, which Milvus's data nodes do not report.
+/// `certain` rows had expired by their binlogs' timestamps. `None`: all of them, because there were no deletes.
+pub fn estimate_expired(
+    inputs: &[&Segment],
+    before: Ts,
+    certain: i64,
+    missing: i64,
+) -> Option<i64> {
+    let deletes = inputs
+        .iter()
+        .map(|it| it.delta_rows)
+        .fold(0, i64::saturating_add);
+    (deletes > 0).then(|| match inputs.iter().any(|it| it.oldest_row() < before) {
+        true => missing
+            .saturating_sub(deletes)
+            .max(certain)
+            .min(missing)
+            .max(0),
+        false => 0,
+    })
+}
+
 /// Rows of a collection with a lower timestamp have expired at `now`, by agreed time. Zero: none have.
 pub fn expiry_cutoff(state: &State, row: &pb::CollectionRow, now: Ts) -> Ts {
     let ttl_ms = ttl_ms(row);

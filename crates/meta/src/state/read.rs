@@ -229,11 +229,7 @@ impl State {
     }
 
     /// Whether a collection had this partition and dropped it, however long ago.
-    pub(crate) fn partition_dropped(
-        &self,
-        collection: &pb::CollectionRow,
-        id: PartitionId,
-    ) -> bool {
+    pub fn partition_dropped(&self, collection: &pb::CollectionRow, id: PartitionId) -> bool {
         collection.past_partition_ids.contains(&id.0)
             || collection
                 .partitions

@@ -38,6 +38,8 @@ pub enum Check {
     // The rest are warnings.
     IndexNodeWithoutSession,
     NotRunning,
+    PropertiesDiffer,
+    InvalidProperty,
     BoundBehind,
     DeltalogUnlisted,
     KeyDiffersFromHistory,
@@ -247,6 +249,19 @@ impl Check {
                     "Start Milvus, unless it was stopped on purpose. If its processes exist, they are frozen or \
                      cannot reach this store",
                 ],
+            ),
+            Self::PropertiesDiffer => (
+                "properties-differ",
+                "Milvus shows another TTL or compaction property than the one that applies",
+                &[
+                    "Call set_properties twice with the value that you want. Milvus 2.3.5 stores an alteration only \
+                     with the next one, so it loses the last one when RootCoord restarts",
+                ],
+            ),
+            Self::InvalidProperty => (
+                "invalid-property",
+                "collections have an invalid property, so their rows do not expire or are not compacted",
+                &["Call set_properties with a valid value. A TTL is a whole number of seconds"],
             ),
             Self::BoundBehind => (
                 "bound-behind",

@@ -72,6 +72,13 @@ impl Mover<'_> {
                 "this cluster is not Milvus's DataCoord for this root path (quorate.milvus.rootPath)",
             );
         }
+        let is_resumed = self.coordinator.state().is_milvus_moving();
+        if !is_resumed && let Some(problem) = self.coordinator.lost_ttl().await? {
+            return refused(format!(
+                "{problem}, so its DataCoord would remove live rows; call set_properties twice for each collection \
+                 that `quorate doctor` lists, and run the command again"
+            ));
+        }
         self.begin(MilvusMove::Giving).await?;
         // As long as this cluster is the DataCoord, they are those of an attempt that broke off.
         for table in table::ALL {

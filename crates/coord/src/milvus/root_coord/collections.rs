@@ -1,12 +1,14 @@
 //! Syncs the names, partitions and properties of Milvus's collections from RootCoord (`docs/rules.md` §5.16).
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_meta::command::Command;
-use quorate_meta::feature::MILVUS_NAMES;
+use quorate_meta::decide::limits::PARTITIONS_MAX;
+use quorate_meta::feature::{MILVUS_NAMES, MILVUS_PARTITION_DROPS};
 use quorate_meta::model::channel::belongs_to_root_coord;
-use quorate_meta::{CollectionId, pb};
+use quorate_meta::{CollectionId, PartitionId, State, pb};
 use tokio::time::Instant;
 
 use super::records::{Record, Records};
@@ -59,30 +61,23 @@ impl Coordinator {
     /// # Errors
     /// No quorum, or leadership is gone.
     pub(crate) async fn sync_collections(&self, scope: &Scope, records: &Records) -> Result<()> {
-        let (rows, follows_names) = {
-            let state = self.state();
-            let rows = state.collections().filter(|row| belongs_to_root_coord(row));
-            let rows: Vec<Arc<pb::CollectionRow>> = rows.cloned().collect();
-            (rows, state.feature_level() >= MILVUS_NAMES)
-        };
-        for row in rows {
-            let Some(Record::Live { sync, properties }) = records.get(row.id) else {
+        self.gather_evidence(scope, records).await?;
+        for (id, record) in records.all_live() {
+            let row = self.state().live_collection(CollectionId(id)).cloned();
+            let Some(row) = row.filter(|row| belongs_to_root_coord(row)) else {
                 continue;
             };
-            let mut synced = self
-                .take_over_ttl(scope, CollectionId(row.id), properties)
-                .await;
-            if follows_names && differs(&row, sync) {
-                let named = scope
-                    .propose_fenced(Command::SyncCollection(sync.clone()))
-                    .await;
+            let mut synced = self.sync_properties(scope, &row, record).await;
+            let sync = changes(&self.state(), &row, &record.sync);
+            if let Some(sync) = sync {
+                let named = scope.propose_fenced(Command::SyncCollection(sync)).await;
                 synced = synced.and(named.map(drop));
             }
             match synced {
                 Err(error) if error.is_transport() => return Err(error),
                 // One record that makes no sense does not hold up the others.
                 Err(error) => {
-                    tracing::debug!(collection = row.id, %error, "failed to apply RootCoord's collection record")
+                    tracing::info!(collection = row.id, %error, "failed to apply RootCoord's collection record")
                 }
                 Ok(()) => {}
             }
@@ -91,13 +86,37 @@ impl Coordinator {
     }
 }
 
-fn differs(row: &pb::CollectionRow, sync: &pb::SyncCollection) -> bool {
+/// The part of RootCoord's record to propose, if the collection differs from it.
+fn changes(
+    state: &State,
+    row: &pb::CollectionRow,
+    sync: &pb::SyncCollection,
+) -> Option<pb::SyncCollection> {
     let live = row.partitions.iter().filter(|it| it.dropped_at == 0);
+    let mut dropped_partition_ids = Vec::new();
+    if state.feature_level() >= MILVUS_PARTITION_DROPS && !sync.dropped_partition_ids.is_empty() {
+        // RootCoord's tombstones can be many, so only partitions that have something left are dropped.
+        let listed: BTreeSet<i64> = live.clone().map(|it| it.id).collect();
+        let is_left = |id: &i64| {
+            let mut flushed = state.flushed_of(CollectionId(row.id), PartitionId(*id));
+            listed.contains(id)
+                || flushed.next().is_some() && !state.partition_dropped(row, PartitionId(*id))
+        };
+        let left = sync.dropped_partition_ids.iter().copied().filter(is_left);
+        dropped_partition_ids.extend(left.take(PARTITIONS_MAX));
+    }
     let name = sync
         .milvus
         .as_ref()
         .map(pb::MilvusCollection::qualified_name);
-    row.milvus != sync.milvus || Some(&row.name) != name.as_ref() || !live.eq(&sync.partitions)
+    let differs = row.milvus != sync.milvus
+        || Some(&row.name) != name.as_ref()
+        || !live.eq(&sync.partitions)
+        || !dropped_partition_ids.is_empty();
+    (differs && state.feature_level() >= MILVUS_NAMES).then(|| pb::SyncCollection {
+        dropped_partition_ids,
+        ..sync.clone()
+    })
 }
 
 /// Drops collections that Milvus has dropped while a channel of theirs keeps failing. Otherwise the data node that has the

@@ -4,17 +4,18 @@
 use std::collections::BTreeMap;
 
 use prost::Message;
+use quorate_etcd::KeyValue;
 use quorate_etcd_server::EtcdResult;
 use quorate_meta::decide::limits::PARTITIONS_MAX;
 use quorate_meta::model::milvus_name::DEFAULT_DATABASE;
 use quorate_meta::pb;
-use quorate_rpc::proto::milvus::common::KeyValuePair;
+use quorate_meta::plan::milvus_properties::Properties;
 
 use crate::coordinator::Coordinator;
 use crate::milvus::messages::{
-    AliasInfo, CREATING, CollectionInfo, DELETED, DatabaseInfo, PartitionInfo,
+    AliasInfo, CREATING, CollectionInfo, DELETED, DROPPING, DatabaseInfo, PartitionInfo,
 };
-use crate::milvus::properties::is_auto_compaction_disabled;
+use crate::milvus::properties::properties_in;
 use crate::milvus::{MilvusKeys, PrefixCopy, table};
 
 /// The ids of the default database: 0 in records from before there were databases.
@@ -24,14 +25,21 @@ const DEFAULT_DATABASE_IDS: [i64; 2] = [0, 1];
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Record {
     /// It is being created, or is in use.
-    Live {
-        /// The command that copies its names and partitions.
-        sync: pb::SyncCollection,
-        /// All its properties.
-        properties: Vec<KeyValuePair>,
-    },
+    Live(Box<LiveRecord>),
     /// A user has dropped it.
     Dropped,
+}
+
+/// The record of a collection that is not dropped.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct LiveRecord {
+    pub key: String,
+    /// The revision at which the key was last written.
+    pub revision: i64,
+    /// The command that copies its names and partitions.
+    pub sync: pb::SyncCollection,
+    /// Its properties before the last alteration.
+    pub properties: Properties,
 }
 
 /// The records of all collections, as they were read last.
@@ -84,6 +92,22 @@ impl Records {
         self.by_id.get(&collection)
     }
 
+    /// The same, unless the collection is dropped.
+    pub fn live(&self, collection: i64) -> Option<&LiveRecord> {
+        match self.get(collection)? {
+            Record::Live(record) => Some(record),
+            Record::Dropped => None,
+        }
+    }
+
+    /// The records of all collections that are not dropped, with their IDs.
+    pub fn all_live(&self) -> Vec<(i64, &LiveRecord)> {
+        self.by_id
+            .keys()
+            .filter_map(|&id| Some((id, self.live(id)?)))
+            .collect()
+    }
+
     fn decode(&self) -> BTreeMap<i64, Record> {
         let defaults = DEFAULT_DATABASE_IDS.map(|id| (id, DEFAULT_DATABASE.to_owned()));
         let mut databases = BTreeMap::from(defaults);
@@ -110,9 +134,14 @@ impl Records {
                     ..Default::default()
                 });
         }
-        let infos = self.collections.iter().flat_map(messages::<CollectionInfo>);
-        let infos: BTreeMap<i64, CollectionInfo> = infos.map(|info| (info.id, info)).collect();
-        let record = |info: CollectionInfo| {
+        let mut dropped: BTreeMap<i64, Vec<i64>> = BTreeMap::new();
+        for (collection, partition) in self.partitions.keys().iter().filter_map(dropped_partition) {
+            dropped.entry(collection).or_default().push(partition);
+        }
+        let keys = self.collections.iter().flat_map(PrefixCopy::keys);
+        let infos = keys.filter_map(|kv| Some((message::<CollectionInfo>(kv)?, kv)));
+        let infos: BTreeMap<i64, _> = infos.map(|(info, kv)| (info.id, (info, kv))).collect();
+        let mut record = |info: CollectionInfo, kv: &KeyValue| {
             if info.state > CREATING {
                 return Some(Record::Dropped);
             }
@@ -121,32 +150,51 @@ impl Records {
             aliases.dedup();
             let mut partitions = partitions.remove(&info.id).unwrap_or_default();
             partitions.truncate(PARTITIONS_MAX);
+            let properties = properties_in(&info.properties);
             let milvus = Some(pb::MilvusCollection {
                 database: databases.get(&info.db_id)?.clone(),
                 name: info.schema?.name,
                 aliases,
-                auto_compaction_disabled: is_auto_compaction_disabled(&info.properties),
+                auto_compaction_disabled: properties.disable_auto_compaction(),
             });
             let sync = pb::SyncCollection {
                 id: info.id,
                 milvus,
                 partitions,
+                dropped_partition_ids: dropped.remove(&info.id).unwrap_or_default(),
             };
-            Some(Record::Live {
+            Some(Record::Live(Box::new(LiveRecord {
+                key: String::from_utf8_lossy(&kv.key).into_owned(),
+                revision: kv.mod_revision,
                 sync,
-                properties: info.properties,
-            })
+                properties,
+            })))
         };
-        let (ids, infos): (Vec<i64>, Vec<CollectionInfo>) = infos.into_iter().unzip();
-        let records = ids.into_iter().zip(infos.into_iter().map(record));
-        records
-            .filter_map(|(id, record)| Some((id, record?)))
+        infos
+            .into_iter()
+            .filter_map(|(id, (info, kv))| Some((id, record(info, kv)?)))
             .collect()
     }
 }
 
-/// The values of a table, without those that are deleted or cannot be read.
+/// The collection and partition of a key that records a drop. A missing or corrupt key is no evidence of one.
+fn dropped_partition(kv: &KeyValue) -> Option<(i64, i64)> {
+    let mut ids = std::str::from_utf8(&kv.key)
+        .ok()?
+        .rsplit('/')
+        .map(str::parse::<i64>);
+    let (partition, collection) = (ids.next()?.ok()?, ids.next()?.ok()?);
+    let is_dropping = |it: PartitionInfo| it.state == DROPPING && it.partition_id == partition;
+    (kv.value == DELETED || message(kv).is_some_and(is_dropping)).then_some((collection, partition))
+}
+
+/// The value of a key, unless it is deleted or corrupt.
+fn message<M: Message + Default>(kv: &KeyValue) -> Option<M> {
+    M::decode(&kv.value[..])
+        .ok()
+        .filter(|_| kv.value != DELETED)
+}
+
 fn messages<M: Message + Default>(table: &PrefixCopy) -> impl Iterator<Item = M> {
-    let live = table.keys().iter().filter(|kv| kv.value != DELETED);
-    live.filter_map(|kv| M::decode(&kv.value[..]).ok())
+    table.keys().iter().filter_map(message)
 }

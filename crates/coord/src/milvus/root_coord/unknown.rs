@@ -11,11 +11,9 @@ use super::{RootCoordError, TIMEOUT};
 use crate::coordinator::Coordinator;
 use crate::error::{ApiError, Result};
 use crate::milvus::messages::DELETED;
+use crate::milvus::table::HISTORY;
 use crate::milvus::{MilvusKeys, found_by, keys_below, session_address, table};
 use crate::service::collections::find;
-
-/// RootCoord keeps each version of a key below this prefix, as `KEY_tsTIMESTAMP`. It loads them when it starts.
-const HISTORY: &str = "snapshots";
 
 impl Coordinator {
     /// Drops one of Milvus's collections, after verifying that Milvus does not have it. Dropping one that does not

@@ -1,6 +1,6 @@
 //! Summarizes the replicated state that takes the place of DataCoord's keys while Quorate is the DataCoord.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_meta::model::index;
 use quorate_meta::{CollectionId, SegmentId};
@@ -25,6 +25,17 @@ pub struct HeldCollection {
     pub rows: BTreeMap<i64, i64>,
     /// The fields of its live indexes.
     pub indexed_fields: Vec<i64>,
+}
+
+/// What is wrong with the properties of such collections.
+#[derive(Debug, Default)]
+pub struct PropertyReport {
+    /// Values that differ from Milvus's.
+    pub differences: BTreeSet<String>,
+    /// Values that cannot be parsed.
+    pub invalid: Vec<String>,
+    /// Why RootCoord's keys were compared instead of its responses.
+    pub not_served: Option<String>,
 }
 
 impl HeldCollection {

@@ -311,6 +311,18 @@ fn milvus_move_command() -> impl Strategy<Value = Command> {
                 id,
                 milvus,
                 partitions: Vec::new(),
+                dropped_partition_ids: vec![id + 1],
+            })
+        }),
+        (FIRST_ID..FIRST_ID + 12, 0u64..2, 0u64..3).prop_map(|(id, revision, ttl_seconds)| {
+            let properties = Some(pb::MilvusProperties {
+                revision,
+                ..Default::default()
+            });
+            Command::SetMilvusProperties(pb::SetMilvusProperties {
+                id,
+                properties,
+                ttl_seconds,
             })
         }),
     ]

@@ -3,11 +3,12 @@
 
 use std::collections::BTreeSet;
 
-use quorate_meta::SegmentId;
 use quorate_meta::model::compaction::CompactionAttempt;
 use quorate_meta::model::{Compaction, Segment};
 use quorate_meta::pb::{self, CompactionKind};
+use quorate_meta::plan::expiry::{ExpiredPart, estimate_expired};
 use quorate_meta::validation::path::log_path;
+use quorate_meta::{SegmentId, State, Ts};
 use quorate_rpc::proto::milvus::data::{CompactionPlanResult, CompactionTaskState};
 
 use super::plan::Read;
@@ -144,9 +145,36 @@ pub(super) fn command(
     } else {
         command.outputs = result::outputs(plan, told).map_err(JobRefusal::Never)?;
         command.deleted_rows = told.deleted_rows;
-        command.expired_rows = told.expired_rows;
+        command.expired_rows = match is_of_milvus && plan.expired_before != 0 {
+            true => expired_rows(coordinator, &state, plan, &command.outputs)?,
+            false => told.expired_rows,
+        };
     }
     Ok(command)
+}
+
+/// Separates expired from deleted rows in the result of a Milvus data node.
+fn expired_rows(
+    coordinator: &Coordinator,
+    state: &State,
+    plan: &pb::StartCompaction,
+    outputs: &[pb::CompactionOutput],
+) -> Result<Option<i64>, JobRefusal> {
+    let before = Ts(plan.expired_before);
+    let ids = plan.inputs.iter().map(|input| SegmentId(input.segment_id));
+    let inputs: Vec<&Segment> = ids.filter_map(|id| state.segment(id)).collect();
+    let (mut certain, mut rows) = (0_i64, 0_i64);
+    for input in &inputs {
+        let files = coordinator.files_of(input.id);
+        let files = files.map_err(|error| JobRefusal::Later(error.to_string()))?;
+        certain = certain.saturating_add(ExpiredPart::of(&files, before).rows);
+        rows = rows.saturating_add(input.rows);
+    }
+    let missing = outputs
+        .iter()
+        .map(|it| it.rows)
+        .fold(rows, i64::saturating_sub);
+    Ok(estimate_expired(&inputs, before, certain, missing))
 }
 
 /// A file that passes to another segment needs its whole path.
@@ -159,8 +187,8 @@ fn with_path(segment: &Segment, mut file: pb::BinlogRef) -> pb::BinlogRef {
 
 #[cfg(test)]
 mod tests {
+    use quorate_meta::DataNodeId;
     use quorate_meta::model::Holder;
-    use quorate_meta::{DataNodeId, Ts};
     use quorate_rpc::proto::milvus::data::{Binlog, CompactionSegment, FieldBinlog};
 
     use super::*;

@@ -156,6 +156,9 @@ pub const EXPIRY_EVENTS: u32 = 8;
 /// Level 8: a partition that RootCoord drops is dropped with its segments.
 pub const MILVUS_PARTITION_DROPS: u32 = 8;
 
+/// Level 8: a segment of Milvus stores the uncompressed size of its rows.
+pub const ROW_BYTES: u32 = 8;
+
 /// A level that only a newer release supports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(

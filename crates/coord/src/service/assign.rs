@@ -229,12 +229,8 @@ impl Coordinator {
             )));
         }
         let policy = self.settings().policy.plan.of_row(row).segment.clone();
-        let by_size = policy.size_bytes_max / u64::from(row.row_size_bytes);
         Ok(Capacity {
-            rows: i64::try_from(by_size)
-                .unwrap_or(i64::MAX)
-                .min(policy.rows_max)
-                .max(1),
+            rows: policy.capacity(row.row_size_bytes),
             size_bytes: policy.size_bytes_max,
             policy,
         })

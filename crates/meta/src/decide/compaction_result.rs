@@ -10,7 +10,7 @@ use super::expiry;
 use super::segment::{dropped, no_segment};
 use super::{Ctx, RejectReason, reject};
 use crate::command::CommandOutcome;
-use crate::feature::{CHECKED_FACTS, COUNTED_DELETES, SOUND_STARTS};
+use crate::feature::{CHECKED_FACTS, COUNTED_DELETES, ROW_BYTES, SOUND_STARTS};
 use crate::id::SegmentId;
 use crate::model::compaction::{CompactionAttempt, state_name};
 use crate::model::{Compaction, CompactionStage, Level, Segment, SegmentState};
@@ -346,6 +346,7 @@ impl Result<'_> {
             },
             clustered_at,
             rows: output.rows,
+            row_bytes: self.row_bytes(inputs, output.rows),
             // A merge may exceed the usual capacity of a segment a little.
             max_rows: self.plan.max_rows.max(output.rows),
             seal_rows: self.plan.max_rows.max(output.rows),
@@ -376,6 +377,17 @@ impl Result<'_> {
             segment.count_file(file);
         }
         segment
+    }
+
+    /// Milvus reports an output's compressed size, so its size in memory is its share of the inputs'.
+    fn row_bytes(&self, inputs: &[&Segment], rows: i64) -> u64 {
+        if self.state.feature_level() < ROW_BYTES || !self.current.is_of_milvus() {
+            return 0;
+        }
+        let wide = |rows: i64| u128::try_from(rows).unwrap_or(0);
+        let bytes: u128 = inputs.iter().map(|it| u128::from(it.merge_bytes())).sum();
+        let all: u128 = inputs.iter().map(|it| wide(it.rows)).sum();
+        u64::try_from(bytes.saturating_mul(wide(rows)) / all.max(1)).unwrap_or(u64::MAX)
     }
 
     /// When the outputs' rows were distributed by the clustering key: now, or, for a rewrite of one segment, when its

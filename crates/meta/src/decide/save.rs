@@ -10,7 +10,7 @@ use super::compaction::cancel_holders;
 use super::segment::{dropped, no_segment};
 use super::{Ctx, RejectReason, changed, collection::no_collection, late_deletes, reject};
 use crate::command::CommandOutcome;
-use crate::feature::{CHECKED_FACTS, OWN_CHANNELS, REPEATED_SAVES};
+use crate::feature::{CHECKED_FACTS, OWN_CHANNELS, REPEATED_SAVES, ROW_BYTES};
 use crate::id::{CollectionId, DataNodeId, PartitionId, SegmentId};
 use crate::model::{Channel, Level, Segment, SegmentState};
 use crate::pb;
@@ -266,6 +266,21 @@ fn add_files(state: &State, segment: &mut Segment, cmd: &pb::SaveBinlogs, out: &
     for file in &cmd.refs {
         segment.count_file(file);
         brought_rows |= file.kind() == pb::LogKind::Insert;
+    }
+    let is_of_milvus = state
+        .node(DataNodeId(cmd.node_id))
+        .is_some_and(|it| it.is_of_milvus());
+    if is_of_milvus
+        && state.feature_level() >= ROW_BYTES
+        && (segment.rows == 0 || segment.row_bytes > 0)
+    {
+        let inserts = cmd
+            .refs
+            .iter()
+            .filter(|it| it.kind() == pb::LogKind::Insert);
+        segment.row_bytes = inserts
+            .map(Segment::file_bytes)
+            .fold(segment.row_bytes, u64::saturating_add);
     }
     if brought_rows {
         segment.insert_files = segment.insert_files.saturating_add(1);

@@ -133,8 +133,10 @@ pub struct Segment {
     pub seal_reason: u8,
     /// Grows with every change of its file list.
     pub files_rev: u32,
-    /// Bytes of all its log files in memory form.
+    /// The size of all its binlogs, as data nodes report it.
     pub size_bytes: u64,
+    /// With Milvus, the size of its rows in memory; 0 = unknown. `size_bytes` is compressed after a compaction.
+    pub row_bytes: u64,
     /// Insert log files of one field: saves that brought rows.
     pub insert_files: u32,
     /// All log files.
@@ -193,6 +195,7 @@ impl Segment {
             seal_reason: 0,
             files_rev: 0,
             size_bytes: 0,
+            row_bytes: 0,
             insert_files: 0,
             files: 0,
             delta_rows: 0,
@@ -213,6 +216,14 @@ impl Segment {
     /// Bytes a log file counts for.
     pub(crate) fn file_bytes(file: &pb::BinlogRef) -> u64 {
         u64::try_from(file.memory_size_bytes.max(file.log_size_bytes)).unwrap_or(0)
+    }
+
+    /// The size that counts against the capacity of a merge.
+    pub(crate) fn merge_bytes(&self) -> u64 {
+        match self.row_bytes {
+            0 => self.size_bytes,
+            bytes => bytes,
+        }
     }
 
     /// Counts a new log file: files, bytes, deletes; not rows.
@@ -297,6 +308,7 @@ impl Segment {
             seal_reason: u32::from(self.seal_reason),
             files_rev: self.files_rev.into(),
             size_bytes: self.size_bytes,
+            row_bytes: self.row_bytes,
             insert_files: self.insert_files,
             files: self.files,
             delta_rows: self.delta_rows,
@@ -336,6 +348,7 @@ impl Segment {
             seal_reason: u8::try_from(row.seal_reason).ok()?,
             files_rev: u32::try_from(row.files_rev).ok()?,
             size_bytes: row.size_bytes,
+            row_bytes: row.row_bytes,
             insert_files: row.insert_files,
             files: row.files,
             delta_rows: row.delta_rows,

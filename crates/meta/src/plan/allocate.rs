@@ -34,6 +34,13 @@ impl Default for SegmentPolicy {
 }
 
 impl SegmentPolicy {
+    /// How many rows of this estimated size a segment holds (`docs/rules.md` §2.1).
+    pub fn capacity(&self, row_size_bytes: u32) -> i64 {
+        let by_size = self.size_bytes_max.checked_div(row_size_bytes.into());
+        let by_size = by_size.and_then(|rows| i64::try_from(rows).ok());
+        by_size.unwrap_or(i64::MAX).min(self.rows_max).max(1)
+    }
+
     /// Rows at which a segment of this capacity is sealed. `jitter_permille` is drawn by the caller, up to
     /// [`seal_jitter_permille`](Self::seal_jitter_permille).
     pub fn seal_rows(&self, capacity_rows: i64, jitter_permille: u32) -> i64 {

@@ -4,6 +4,7 @@
 use std::borrow::Cow;
 use std::ops::RangeInclusive;
 
+use super::compact::Packing;
 use super::{PlanPolicy, expiry};
 use crate::id::CollectionId;
 use crate::pb;
@@ -403,6 +404,10 @@ impl PlanPolicy {
         let mut policy = Cow::Borrowed(self);
         for (place, value) in places {
             (place.set)(policy.to_mut(), value);
+        }
+        if policy.compact.packing == Packing::Milvus {
+            // As in Milvus, merges have the row capacity of a new segment.
+            policy.to_mut().segment.rows_max = policy.segment.capacity(row.row_size_bytes);
         }
         policy
     }

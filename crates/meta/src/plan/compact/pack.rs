@@ -36,7 +36,7 @@ struct Load {
 impl Load {
     fn of(segment: &Segment) -> Self {
         Self {
-            bytes: u128::from(segment.size_bytes),
+            bytes: u128::from(segment.merge_bytes()),
             rows: u128::try_from(segment.rows).unwrap_or(0),
         }
     }

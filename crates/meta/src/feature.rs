@@ -159,6 +159,9 @@ pub const MILVUS_PARTITION_DROPS: u32 = 8;
 /// Level 8: a segment of Milvus stores the uncompressed size of its rows.
 pub const ROW_BYTES: u32 = 8;
 
+/// Level 8: a save that is ignored still records the start positions of other segments.
+pub const KEPT_STARTS: u32 = 8;
+
 /// A level that only a newer release supports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(

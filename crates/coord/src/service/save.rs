@@ -147,7 +147,13 @@ impl Coordinator {
 /// The writer names its rows, and would take them for stored.
 fn ignored(request: &SaveBinlogPathsRequest) -> Result<pb::SaveBinlogs> {
     if request.row_ranges.is_empty() {
-        return Ok(addressed(request));
+        // A Milvus data node reports the start of a new segment only once, with whatever it saves next.
+        let mut start_positions = start_positions(request);
+        start_positions.retain(|it| it.segment_id != request.segment_id);
+        return Ok(pb::SaveBinlogs {
+            start_positions,
+            ..addressed(request)
+        });
     }
     Err(no_segment(SegmentId(request.segment_id)))
 }

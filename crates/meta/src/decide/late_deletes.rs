@@ -75,7 +75,7 @@ pub(super) fn pass_on(
             )
         }
     };
-    record_starts(state, cmd, &named, out);
+    record_starts(state, cmd, &named.channel, out);
     if files.is_empty() || heirs.is_empty() {
         return Some(changed(out));
     }
@@ -100,10 +100,10 @@ pub(super) fn pass_on(
 
 /// Takes the first positions of new segments on the channel. The data node tells them once, with whatever it saves
 /// next.
-fn record_starts(state: &State, cmd: &pb::SaveBinlogs, named: &Segment, out: &mut Delta) {
+pub(super) fn record_starts(state: &State, cmd: &pb::SaveBinlogs, channel: &str, out: &mut Delta) {
     for entry in &cmd.start_positions {
         let new = state.healthy_segment(SegmentId(entry.segment_id));
-        let new = new.filter(|segment| segment.channel == named.channel);
+        let new = new.filter(|segment| *segment.channel == *channel);
         let (Some(new), Some(position)) = (new, &entry.position) else {
             continue;
         };

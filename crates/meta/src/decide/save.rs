@@ -10,7 +10,7 @@ use super::compaction::cancel_holders;
 use super::segment::{dropped, no_segment};
 use super::{Ctx, RejectReason, changed, collection::no_collection, late_deletes, reject};
 use crate::command::CommandOutcome;
-use crate::feature::{CHECKED_FACTS, OWN_CHANNELS, REPEATED_SAVES, ROW_BYTES};
+use crate::feature::{CHECKED_FACTS, KEPT_STARTS, OWN_CHANNELS, REPEATED_SAVES, ROW_BYTES};
 use crate::id::{CollectionId, DataNodeId, PartitionId, SegmentId};
 use crate::model::{Channel, Level, Segment, SegmentState};
 use crate::pb;
@@ -32,6 +32,7 @@ pub(super) fn save_binlogs(
     }
     let segment = match admit(state, ctx, cmd) {
         Ok(segment) => segment,
+        Err(CommandOutcome::Already(_)) => return ignore(state, cmd, out),
         Err(outcome) => return outcome,
     };
     if !cmd.refs.is_empty() && u64::from(segment.files_rev) != cmd.files_rev {
@@ -45,7 +46,7 @@ pub(super) fn save_binlogs(
     }
     if cmd.added_rows > 0 && segment.state.is_flush_state() && segment.level != Level::L0 {
         if state.feature_level() >= REPEATED_SAVES && brings_known_rows(&segment, cmd) {
-            return CommandOutcome::already();
+            return ignore(state, cmd, out);
         }
         return reject(
             RejectReason::IllegalState,
@@ -82,6 +83,14 @@ pub(super) fn save_binlogs(
     }
     if before != Some(&after) {
         out.put_segment(after);
+    }
+    changed(out)
+}
+
+/// Acknowledges a save from the channel's owner without storing its files.
+fn ignore(state: &State, cmd: &pb::SaveBinlogs, out: &mut Delta) -> CommandOutcome {
+    if state.feature_level() >= KEPT_STARTS {
+        late_deletes::record_starts(state, cmd, &cmd.channel, out);
     }
     changed(out)
 }

@@ -268,9 +268,9 @@ impl Segment {
         self.start.min(self.opened_at)
     }
 
-    /// Where its age begins: at its first position, or, if that lies in the future, when it was opened.
+    /// Where its age begins: at its first position, or, if that is missing or in the future, when it was opened.
     pub fn first_row(&self, now: Ts) -> Ts {
-        if self.start > validation::latest(now) {
+        if self.start.is_zero() || self.start > validation::latest(now) {
             self.opened_at
         } else {
             self.start

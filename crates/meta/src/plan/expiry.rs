@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use super::compact::{CompactionGroup, GroupPlan, PlannedCompaction, SkipReason, planned};
+use super::compact::{CompactionGroup, GroupPlan, Packing, PlannedCompaction, SkipReason, planned};
 use super::{Measure, PlanPolicy, PlanReason};
 use crate::model::Segment;
 use crate::pb::{self, CompactionKind, LogKind};
@@ -238,7 +238,9 @@ pub fn expiry_action(
     policy: &PlanPolicy,
     forced: bool,
 ) -> Result<ExpiryAction, BelowExpiryThreshold> {
-    if expired.rows >= segment.rows && has_ended(segment, before) {
+    // Only a compaction notifies a Milvus data node that a segment is gone.
+    let may_drop = policy.compact.packing != Packing::Milvus;
+    if may_drop && expired.rows >= segment.rows && has_ended(segment, before) {
         return Ok(ExpiryAction::Dropped);
     }
     let [gone, rows] =

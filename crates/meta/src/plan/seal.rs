@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use super::recovery::has_position;
 use super::{Measure, PlanReason};
 use crate::model::Segment;
 use crate::pb::SealReason;
@@ -145,7 +146,7 @@ pub fn seal_reason(
     if u64::from(segment.insert_files) >= limit(policy.binlog_files_max.into()) {
         return Ok(SealReason::BinlogCount);
     }
-    let age = (!segment.start.is_zero()).then(|| now.ms_since(segment.first_row(now)));
+    let age = has_position(segment).then(|| now.ms_since(segment.first_row(now)));
     if age.is_some_and(|age| age >= policy.life_ms_max) {
         return Ok(SealReason::Lifetime);
     }

@@ -4,6 +4,7 @@ use std::fmt;
 
 use super::{Measure, PlanReason};
 use crate::id::DataNodeId;
+use crate::model::DataNode;
 use crate::state::State;
 use crate::time::Ts;
 
@@ -92,9 +93,14 @@ pub fn check_node_count(
     let stays = state
         .nodes()
         .filter(|node| node.drained_at().is_none() && !node.is_excused());
-    let known = stays.chain(state.missing_nodes());
-    let known = known.filter(|node| node.takes_channels()).count();
-    let needed = policy.needed.of(known);
+    let nodes = stays.chain(state.missing_nodes());
+    let nodes: Vec<_> = nodes.filter(|node| node.takes_channels()).collect();
+    let known = nodes.len();
+    let needed = match policy.needed {
+        // Milvus's sessions end in the same way after a scale-in and after a crash.
+        Needed::Half if nodes.iter().any(|node| node.is_of_milvus()) => 1,
+        needed => needed.of(known),
+    };
     if working >= needed {
         return Ok(());
     }
@@ -106,7 +112,8 @@ pub fn check_node_count(
 }
 
 /// Data nodes that have been missing for so long that they are given up, with their sessions. If the settings need a
-/// fixed number of data nodes, missing ones count until others replace them.
+/// fixed number of data nodes, missing ones count until others replace them. Otherwise a Milvus node is missing only
+/// while no other node has its role.
 pub fn expired_missing_nodes(
     state: &State,
     now: Ts,
@@ -116,9 +123,11 @@ pub fn expired_missing_nodes(
         return Vec::new();
     }
     let is_over = |since: Ts| state.age_ms(since, now) >= policy.missed_ms;
+    let is_scaled_in =
+        |node: &DataNode| node.is_of_milvus() && state.nodes().any(|other| other.role == node.role);
     state
         .missing_nodes()
-        .filter(|node| node.missing_since().is_some_and(is_over))
+        .filter(|node| is_scaled_in(node) || node.missing_since().is_some_and(is_over))
         .map(|node| (node.id, node.session.clone()))
         .collect()
 }
@@ -126,7 +135,7 @@ pub fn expired_missing_nodes(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::{DataNode, Presence};
+    use crate::model::Presence;
     use crate::state::{Delta, StateChange};
 
     const HOUR: u64 = 3_600_000;
@@ -177,6 +186,38 @@ mod tests {
         assert_eq!(ask(1, &[1, 1], 1), Err((3, 2)));
         assert_eq!(ask(2, &[1, 1], 2), Ok(()));
         assert_eq!(ask(0, &[1], 0), Err((1, 1)));
+    }
+
+    // Rule 5.13
+    #[test]
+    fn milvus_may_scale_in_to_one_node_unless_a_number_is_configured() {
+        let of_milvus = |mut state: State| {
+            let role = crate::pb::NodeRole::MilvusData;
+            let nodes = state.nodes().chain(state.missing_nodes());
+            let changes = nodes
+                .map(|it| {
+                    StateChange::Node(DataNode {
+                        role,
+                        ..DataNode::clone(it)
+                    })
+                })
+                .collect();
+            state.merge(&Delta {
+                changes,
+                events: vec![],
+            });
+            state
+        };
+        for (left, needed, expected) in [
+            (1, Needed::Half, (true, 2)),
+            (0, Needed::Half, (false, 0)),
+            (1, Needed::Count(2), (false, 0)),
+        ] {
+            let (state, policy) = (of_milvus(state(left, &[1, 1])), policy(needed));
+            let is_enough = check_node_count(&state, state.nodes().count(), &policy).is_ok();
+            let removed = expired_missing_nodes(&state, Ts::from_ms(HOUR), &policy);
+            assert_eq!((is_enough, removed.len()), expected, "{left} {needed:?}");
+        }
     }
 
     #[test]

@@ -7,6 +7,7 @@
 //! to delete them. Metadata is removed only after its objects are known to be deleted. Metadata ages are measured in
 //! agreed time, and object ages by the object store's clock.
 
+mod collections;
 mod condemn;
 mod delete;
 mod indexes;
@@ -314,7 +315,7 @@ async fn collect(coordinator: &Coordinator, scope: &Scope, done: &mut GcTotals) 
     let condemned = condemn::run(&gc, done).await;
     let segments = delete::run(&gc, done).await;
     let indexes = indexes::run(&gc, done).await;
-    let collections = condemn::forget_collections(&gc, done).await;
+    let collections = collections::run(&gc, done).await;
     // Each part may fail on its own, say on one object, and does not stop the others.
     condemned.and(segments).and(indexes).and(collections)
 }

@@ -196,7 +196,7 @@ pub fn may_condemn(
 }
 
 /// Whether the tolerance is over for something that was dropped.
-pub(super) fn is_tolerance_over(state: &State, dropped_at: Ts, now: Ts, policy: &GcPolicy) -> bool {
+pub fn is_tolerance_over(state: &State, dropped_at: Ts, now: Ts, policy: &GcPolicy) -> bool {
     over(state, dropped_at, policy.drop_tolerance_ms, now).is_ok()
 }
 

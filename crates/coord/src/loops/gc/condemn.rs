@@ -1,12 +1,8 @@
-//! Condemns segments that are no longer needed, and removes the metadata of collections and partitions that have
-//! nothing left.
-
-use std::collections::BTreeSet;
+//! Condemns segments that are no longer needed.
 
 use quorate_meta::command::Command;
-use quorate_meta::pb::Remains;
 use quorate_meta::plan::gc::may_condemn;
-use quorate_meta::{CollectionId, SegmentId, State, pb};
+use quorate_meta::{SegmentId, pb};
 use tokio::time::Instant;
 
 use super::{Gc, GcTotals};
@@ -55,57 +51,4 @@ pub(super) async fn run(gc: &Gc<'_>, done: &mut GcTotals) -> Result<()> {
         }
         tokio::time::sleep(took * REST).await;
     }
-}
-
-/// Forgets dropped collections and partitions of which nothing is left.
-pub(super) async fn forget_collections(gc: &Gc<'_>, done: &mut GcTotals) -> Result<()> {
-    gc.confirm().await?;
-    let collection_ids: Vec<i64> = {
-        let state = gc.coordinator.state();
-        state
-            .tombstoned_collections()
-            .filter(|row| is_empty(&state, row))
-            .map(|row| row.id)
-            .take(SLICE)
-            .collect()
-    };
-    if collection_ids.is_empty() {
-        return Ok(());
-    }
-    let count = collection_ids.len() as u64;
-    gc.scope
-        .propose_fenced(Command::ForgetCollections(pb::ForgetCollections {
-            collection_ids,
-        }))
-        .await?;
-    done.collections += count;
-    Ok(())
-}
-
-/// Whether a dropped collection, or a dropped partition of a live one, has nothing left. Apply
-/// checks it again.
-fn is_empty(state: &State, row: &pb::CollectionRow) -> bool {
-    let id = CollectionId(row.id);
-    if row.dropped_at == 0 {
-        let dropped = row.partitions.iter().filter(|part| part.dropped_at != 0);
-        let dropped = dropped.filter(|part| part.remains() != Remains::All);
-        let mut empty: BTreeSet<i64> = dropped.map(|part| part.id).collect();
-        // Partitions are mostly dropped in the order in which they came, so this loop usually ends early.
-        for segment in state.segments_of(id) {
-            empty.remove(&segment.partition.0);
-            if empty.is_empty() {
-                return false;
-            }
-        }
-        return !empty.is_empty();
-    }
-    row.remains() != Remains::All
-        && state.segments_of(id).next().is_none()
-        && state.channels_of(id).is_empty()
-        && state.dropped_indexes().all(|index| {
-            index
-                .index
-                .as_ref()
-                .is_none_or(|index| index.collection_id != row.id)
-        })
 }

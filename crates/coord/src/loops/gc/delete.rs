@@ -1,5 +1,8 @@
 //! Deletes the objects of condemned segments, then their metadata.
 
+use std::collections::BTreeSet;
+
+use futures::{StreamExt, TryStreamExt, stream};
 use quorate_meta::command::Command;
 use quorate_meta::plan::gc::may_delete;
 use quorate_meta::validation::path::log_path;
@@ -40,12 +43,7 @@ pub(super) async fn run(gc: &Gc<'_>, done: &mut GcTotals) -> Result<()> {
         };
         after = last;
         for slice in due.chunks(SLICE) {
-            let mut gone = Vec::with_capacity(slice.len());
-            for &id in slice {
-                if delete_one(gc, id, now, done).await? {
-                    gone.push(id.0);
-                }
-            }
+            let gone = delete_all(gc, slice, now, done).await?;
             if gone.is_empty() {
                 continue;
             }
@@ -60,13 +58,37 @@ pub(super) async fn run(gc: &Gc<'_>, done: &mut GcTotals) -> Result<()> {
     }
 }
 
-/// Deletes what belongs to a condemned segment. False = something could not be deleted.
-async fn delete_one(gc: &Gc<'_>, id: SegmentId, now: Ts, done: &mut GcTotals) -> Result<bool> {
+/// Deletes the objects of these segments together, because each request to the store can be slow. Returns the segments
+/// that have none left.
+async fn delete_all(
+    gc: &Gc<'_>,
+    ids: &[SegmentId],
+    now: Ts,
+    done: &mut GcTotals,
+) -> Result<Vec<i64>> {
+    let concurrency = gc.coordinator.settings().policy.gc.concurrency;
+    let listing: Vec<_> = ids.iter().map(|&id| objects_of(gc, id, now)).collect();
+    let objects: Vec<Vec<String>> = stream::iter(listing)
+        .buffered(concurrency)
+        .try_collect()
+        .await?;
+    // Segments can share a deltalog.
+    let paths: BTreeSet<String> = objects.iter().flatten().cloned().collect();
+    let left = BTreeSet::from_iter(gc.delete(&Vec::from_iter(paths), &mut done.objects).await?);
+    let gone = ids
+        .iter()
+        .zip(objects)
+        .filter(|(_, paths)| !paths.iter().any(|path| left.contains(path)));
+    Ok(gone.map(|(id, _)| id.0).collect())
+}
+
+/// The objects to delete with a condemned segment.
+async fn objects_of(gc: &Gc<'_>, id: SegmentId, now: Ts) -> Result<Vec<String>> {
     let files = gc.coordinator.files_of(id)?;
     let (mut paths, builds) = {
         let state = gc.coordinator.state();
         let Some(segment) = state.segment(id) else {
-            return Ok(false);
+            return Ok(Vec::new());
         };
         let mut paths: Vec<String> = files
             .iter()
@@ -98,7 +120,7 @@ async fn delete_one(gc: &Gc<'_>, id: SegmentId, now: Ts, done: &mut GcTotals) ->
         // These are the files of all versions.
         paths.extend(gc.names_below(&format!("index_files/{build}")).await?);
     }
-    Ok(gc.delete(&paths, &mut done.objects).await?.is_empty())
+    Ok(paths)
 }
 
 /// Whether a carried delete log is still held by another segment whose grace is not over.

@@ -162,6 +162,9 @@ pub const ROW_BYTES: u32 = 8;
 /// Level 8: a save that is ignored still records the start positions of other segments.
 pub const KEPT_STARTS: u32 = 8;
 
+/// Level 8: readers get a compaction's inputs only if that gives them an index.
+pub const INDEXED_INPUTS: u32 = 8;
+
 /// A level that only a newer release supports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(

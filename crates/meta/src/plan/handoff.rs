@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::recovery;
+use crate::feature::INDEXED_INPUTS;
 use crate::id::{CollectionId, PartitionId, SegmentId};
 use crate::model::{IndexBuild, Level, Segment, index};
 use crate::pb;
@@ -146,6 +147,12 @@ impl Before {
                 self.touched.insert(*child);
                 self.touched.extend(parents);
             }
+            StateChange::Singleton(row)
+                if state.feature_level() < INDEXED_INPUTS
+                    && row.feature_level >= INDEXED_INPUTS =>
+            {
+                self.touched.extend(state.lineage.parents.keys());
+            }
             StateChange::Build(row) => self.note_build(state, row),
             StateChange::ForgetBuild(id) => {
                 if let Some(row) = state.build(*id) {
@@ -176,14 +183,16 @@ impl Before {
         }
     }
 
-    /// Only outputs of compactions wait for indexes, and only finished builds matter. This keeps the work small:
+    /// Only finished builds of a compaction's inputs and outputs matter. This keeps the work small:
     /// outputs of a clustering have hundreds of relatives, and each build goes through several states.
     fn note_build(&mut self, state: &State, build: &IndexBuild) {
         let segment = build.segment;
         let before = state.build(build.id);
         let is_finished =
             build.stage.is_finished() || before.is_some_and(|build| build.stage.is_finished());
-        if is_finished && !state.parents_of(segment).is_empty() {
+        let is_alone =
+            state.parents_of(segment).is_empty() && state.children_of(segment).is_empty();
+        if is_finished && !is_alone {
             self.touched.insert(segment);
         }
     }

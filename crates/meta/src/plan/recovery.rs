@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_planted::planted;
 
+use crate::feature::INDEXED_INPUTS;
 use crate::id::{CollectionId, PartitionId, SegmentId};
 use crate::model::{Level, Segment, SegmentState};
 use crate::state::State;
@@ -28,7 +29,7 @@ pub struct ChannelView {
 ///
 /// Readers get either the outputs of a compaction or its inputs: the outputs once all of them are ready (see
 /// [`State::is_ready`]), else the inputs, which are then listed as flushed though they are dropped. An input that is
-/// condemned or forgotten is never listed again.
+/// condemned or forgotten is never listed again, nor are inputs that all lack the index too.
 pub fn recovery_view(
     state: &State,
     collection: CollectionId,
@@ -130,7 +131,8 @@ fn walk_back(state: &State, selected: &mut BTreeSet<SegmentId>) {
         if stuck.contains(parents) {
             continue;
         }
-        if let Some(undone) = undo(state, selected, id) {
+        let is_useful = state.feature_level() < INDEXED_INPUTS || has_indexed_ancestor(state, id);
+        if is_useful && let Some(undone) = undo(state, selected, id) {
             stuck.clear();
             selected.retain(|id| !undone.children.contains(id));
             selected.extend(&undone.parents);
@@ -139,6 +141,23 @@ fn walk_back(state: &State, selected: &mut BTreeSet<SegmentId>) {
             stuck.insert(parents);
         }
     }
+}
+
+/// Whether undoing compactions can reach a segment with the current indexes. A new index is built only for live ones.
+fn has_indexed_ancestor(state: &State, segment: SegmentId) -> bool {
+    let mut seen = BTreeSet::new();
+    let mut open = state.parents_of(segment).to_vec();
+    while let Some(id) = open.pop() {
+        let ancestor = state
+            .segment(id)
+            .filter(|it| it.condemned_at.is_zero() && seen.insert(id));
+        match ancestor {
+            Some(ancestor) if state.has_vector_indexes(ancestor) => return true,
+            Some(_) => open.extend(state.parents_of(id)),
+            None => {}
+        }
+    }
+    false
 }
 
 /// Parents that replace their children.

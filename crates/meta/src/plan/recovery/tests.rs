@@ -127,6 +127,24 @@ fn an_unready_child_sends_all_its_siblings_back() {
 
 // Rule 6.4
 #[test]
+fn inputs_come_back_only_for_their_index() {
+    let mut state = indexed();
+    let level = pb::Singleton {
+        feature_level: INDEXED_INPUTS,
+        ..Default::default()
+    };
+    put(&mut state, vec![StateChange::Singleton(level)]);
+    compacted(&mut state, &[1, 2], &[3]);
+    compacted(&mut state, &[3, 4], &[5]);
+    assert_eq!(given(&state), [5]);
+    built(&mut state, &[4]);
+    assert_eq!(given(&state), [3, 4]);
+    built(&mut state, &[1, 2]);
+    assert_eq!(given(&state), [1, 2, 4]);
+}
+
+// Rule 6.4
+#[test]
 fn a_child_stays_when_a_parent_is_condemned_or_forgotten() {
     for end in ["condemned", "forgotten"] {
         let mut state = indexed();

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use quorate_etcd::KeyValue;
 use quorate_etcd::api::compare::{CompareResult, CompareTarget, TargetUnion};
 use quorate_etcd::api::request_op::Request;
-use quorate_etcd::api::{Compare, PutRequest, RequestOp, TxnRequest};
+use quorate_etcd::api::{Compare, DeleteRangeRequest, PutRequest, RequestOp, TxnRequest};
 use serde_json::json;
 
 use super::keys::{MilvusKeys, SessionValue};
@@ -104,6 +104,28 @@ pub(crate) fn register(keys: &MilvusKeys, found: &[KeyValue], address: &str) -> 
         compare: [ROLES[0], ROLES[1], NEXT_ID].map(unchanged).into(),
         success,
         failure: Vec::new(),
+    })
+}
+
+/// The transaction that deletes the session keys of Milvus's standby DataCoords, if there are any.
+///
+/// Tools such as Birdwatcher send GetMetrics to every session, which crashes a standby of 2.3.5. The standby does not
+/// need these keys: it watches the active one, and keeps its lease.
+pub(crate) fn hide_standbys(keys: &MilvusKeys, found: &[KeyValue]) -> Option<TxnRequest> {
+    let prefixes = ROLES.map(|role| keys.session(&format!("{role}-")));
+    let is_standby = |kv: &&KeyValue| {
+        kv.lease != LEASE && prefixes.iter().any(|it| kv.key.starts_with(it.as_bytes()))
+    };
+    let delete = |kv: &KeyValue| RequestOp {
+        request: Some(Request::RequestDeleteRange(DeleteRangeRequest {
+            key: kv.key.clone(),
+            ..Default::default()
+        })),
+    };
+    let success: Vec<RequestOp> = found.iter().filter(is_standby).map(delete).collect();
+    (!success.is_empty()).then(|| TxnRequest {
+        success,
+        ..Default::default()
     })
 }
 

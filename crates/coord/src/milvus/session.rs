@@ -7,12 +7,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_admin::alarm::Alarm;
+use quorate_etcd::log::command::Command as Change;
 use quorate_meta::command::Command;
 use quorate_meta::pb::MilvusMove;
 use quorate_meta::plan::import::abandoned;
 use quorate_meta::{State, feature, pb};
 use tokio::time::Instant;
 
+use super::registration::hide_standbys;
 use super::release::OtherRelease;
 use crate::coordinator::Coordinator;
 use crate::leader::Scope;
@@ -21,7 +23,7 @@ use crate::milvus::{
     has_collections, has_metadata, is_registered, register, running_nodes, unregister,
     write_registration,
 };
-use quorate_etcd_server::EtcdResult;
+use quorate_etcd_server::{EtcdResult, change_as_leader};
 
 /// Time between two rounds. A node of the Milvus is seen, and a gone one missed, after as long at most.
 const ROUND: Duration = Duration::from_millis(250);
@@ -145,7 +147,15 @@ async fn serve(
     };
     let address = coordinator.settings().session_address(&leader.client_addr);
     match register(&milvus.keys, sessions, &address) {
-        Registration::Current => {}
+        Registration::Current => {
+            // The session of another release stays, because the alarm depends on it.
+            if let Some(txn) =
+                hide_standbys(&milvus.keys, sessions).filter(|_| unsupported.is_none())
+            {
+                change_as_leader(scope, Change::Txn(txn)).await?;
+                tracing::info!("deleted the session keys of Milvus's standby DataCoord");
+            }
+        }
         Registration::Taken(address) => {
             nodes::remove_all(coordinator, scope).await?;
             let has_none = !has_collections(&coordinator.state());

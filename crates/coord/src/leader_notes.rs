@@ -39,6 +39,31 @@ impl Coordinator {
             Consistency::Stale(_) => LeaderNotes::Missing,
         })
     }
+
+    /// Adds to `text` the alarms that can explain why a node does not finish work that reads the segments `inputs`.
+    pub(crate) fn with_alarms(
+        &self,
+        text: String,
+        inputs: impl IntoIterator<Item = SegmentId>,
+    ) -> String {
+        let Ok(scope) = self.scope() else {
+            return text;
+        };
+        let files = inputs.into_iter().find_map(|id| {
+            let problem = scope.object_findings.problem(id);
+            (!problem.is_empty()).then(|| (Alarm::FilesMissing, format!("segment {id}: {problem}")))
+        });
+        let store = self
+            .alarms
+            .on()
+            .into_iter()
+            .filter(|(alarm, _)| *alarm == Alarm::ObjectStore);
+        let alarms = store
+            .chain(files)
+            .map(|(alarm, cause)| format!("alarm {}: {cause}", alarm.name()));
+        let parts = Some(text).filter(|it| !it.is_empty()).into_iter();
+        parts.chain(alarms).collect::<Vec<_>>().join("; ")
+    }
 }
 
 impl LeaderNotes {

@@ -2,12 +2,15 @@
 //! (`docs/rules.md` §10.15).
 
 mod file;
+mod root;
 
 use std::collections::BTreeMap;
 
 use quorate_admin::alarm::Alarm;
+use quorate_admin::trail_text;
+use quorate_meta::command::Command;
 use quorate_meta::model::IndexFiles;
-use quorate_meta::{RejectReason, SegmentId, State};
+use quorate_meta::{RejectReason, SegmentId, State, pb};
 use quorate_objects::LogPath;
 use quorate_rpc::proto::quorate::admin::{
     CheckObjectsRequest, CheckObjectsResponse, CollectionBytes, DamagedSegment,
@@ -154,8 +157,34 @@ impl Coordinator {
         }
         page.collections = collections.into_values().collect();
         scope.object_findings.replace(&checked, &page.damaged);
+        self.record_alarm(scope).await;
         self.report_findings(scope);
         Ok(page)
+    }
+
+    /// Commits a new alarm before any client sees it, so that the next leader inherits it.
+    async fn record_alarm(&self, scope: &Scope) {
+        let Some(text) = scope.object_findings.alarm() else {
+            return;
+        };
+        let name = Alarm::FilesMissing.name().to_owned();
+        let mut replicas = self.state().noted_replicas().to_vec();
+        let cluster = replicas.iter_mut().find(|note| note.node_id == 0);
+        let Some(cluster) = cluster.filter(|note| note.alarms.iter().all(|it| it.name != name))
+        else {
+            return;
+        };
+        cluster.alarms.push(pb::AlarmNote {
+            name,
+            text: trail_text(&text),
+        });
+        let command = Command::NoteReplicas(pb::NoteReplicas {
+            replicas,
+            outage: None,
+        });
+        if let Err(error) = scope.propose_fenced(command).await {
+            tracing::info!(%error, "failed to record that files are missing; will retry");
+        }
     }
 
     /// Raises or clears the alarm.

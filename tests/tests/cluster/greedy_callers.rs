@@ -42,7 +42,7 @@ fn files(collection: &Collection, segment: i64, count: i64) -> Vec<FieldBinlog> 
     let (collection, partition) = (collection.id, collection.partitions[0].id);
     let file = |log| Binlog {
         entries_num: 1,
-        log_path: format!("files/insert_log/{collection}/{partition}/{segment}/100/{log}"),
+        log_path: format!("insert_log/{collection}/{partition}/{segment}/100/{log}"),
         log_size: 8,
         ..Binlog::default()
     };

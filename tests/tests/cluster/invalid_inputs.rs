@@ -81,7 +81,7 @@ impl World {
     /// A save with one insert log.
     fn save_log(&self, segment: i64, log: i64, rows: i64) -> SaveBinlogPathsRequest {
         let (collection, partition) = (self.collection.id, self.collection.partitions[0].id);
-        let path = format!("files/insert_log/{collection}/{partition}/{segment}/100/{log}");
+        let path = format!("insert_log/{collection}/{partition}/{segment}/100/{log}");
         SaveBinlogPathsRequest {
             field2_binlog_paths: vec![insert_log(path, rows)],
             ..self.save(segment)

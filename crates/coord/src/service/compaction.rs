@@ -230,7 +230,9 @@ impl Coordinator {
                     true => match analysis {
                         None => {
                             let node = row.holder().map(|holder| holder.node);
-                            notes.hindrance(&CompactionJobs::order(plan.plan_id), node)?
+                            let problem =
+                                notes.hindrance(&CompactionJobs::order(plan.plan_id), node)?;
+                            self.with_alarms(problem, inputs_of(row).into_iter().map(SegmentId))
                         }
                         Some(row) => {
                             let order = AnalysisJobs::order(plan.plan_id);

@@ -81,7 +81,7 @@ impl Coordinator {
             let mut listed = wire::to_listed_segment(&state, segment, &files);
             if state.effective_state(segment) == SegmentState::Sealed {
                 listed.fail_reason = match state.channel(&segment.channel) {
-                    Some(row) => hindrance(&notes, row)?,
+                    Some(row) => self.with_alarms(hindrance(&notes, row)?, []),
                     None => "its channel has not been announced".into(),
                 };
             }

@@ -89,6 +89,19 @@ impl Coordinator {
         }
     }
 
+    /// Adds the problem of an order that uses the object store, and the alarms that can explain it.
+    fn blocked(
+        &self,
+        reason: Reason,
+        scope: &Scope,
+        order: &NodeOrder,
+        inputs: impl IntoIterator<Item = SegmentId>,
+    ) -> Reason {
+        let mut reason = hindered(reason, scope, order);
+        reason.text = self.with_alarms(reason.text, inputs);
+        reason
+    }
+
     /// Why a channel has no data node, moves to another one, or is not flushed.
     fn channel_reasons(&self, scope: &Scope, state: &State, row: &Channel) -> Vec<Reason> {
         let next = Some(self.settings().policy.channel_check_interval);
@@ -100,7 +113,7 @@ impl Coordinator {
                 Ok(()) => Vec::new(),
                 Err(behind) => {
                     let reason = reason("flushed", &behind, Some(SEGMENTS_SWEEP));
-                    vec![hindered(reason, scope, &to_flush)]
+                    vec![self.blocked(reason, scope, &to_flush, [])]
                 }
             },
             Err(dropped @ Unassigned::Dropped) => vec![reason("forgotten", &dropped, next)],
@@ -111,7 +124,7 @@ impl Coordinator {
                     Some(_) => to_move,
                     None => to_flush,
                 };
-                vec![hindered(reason, scope, &order)]
+                vec![self.blocked(reason, scope, &order, [])]
             }
         }
     }

@@ -40,7 +40,11 @@ impl Coordinator {
         let scope = self.scope()?;
         for _ in 0..TRIES {
             self.node.barrier(Linearizable).await?;
-            let saved = match self.save_command(&request) {
+            let command = match self.save_command(&request) {
+                Ok(command) => self.check_roots(&command.refs).await.and(Ok(command)),
+                rejected => rejected,
+            };
+            let saved = match command {
                 Ok(command) => scope.propose_unfenced(Command::SaveBinlogs(command)).await,
                 // Errors come in Milvus's order: first about the owner of the channel, then about the segment, and only
                 // then about the files.

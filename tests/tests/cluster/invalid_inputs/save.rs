@@ -65,12 +65,12 @@ async fn a_save_names_logs_of_its_own_segment() {
     let segment = world.grow().await;
     let other = world.grow().await;
     let (collection, partition) = (world.collection.id, world.collection.partitions[0].id);
-    let good = format!("files/insert_log/{collection}/{partition}/{segment}/100/1");
+    let good = format!("insert_log/{collection}/{partition}/{segment}/100/1");
     let with = |paths: Vec<FieldBinlog>| SaveBinlogPathsRequest {
         field2_binlog_paths: paths,
         ..world.save(segment)
     };
-    let of_another = format!("files/insert_log/{collection}/{partition}/{other}/100/1");
+    let of_another = format!("insert_log/{collection}/{partition}/{other}/100/1");
     for bad in [
         of_another,
         "abc".to_owned(),
@@ -182,7 +182,7 @@ async fn merged_statistics_can_be_written_again() {
     is(world.saved(world.save_log(segment, 7, 10)).await, 0, 0);
     for size in [100, 120, 120, 90] {
         let log = Binlog {
-            log_path: format!("files/stats_log/{collection}/{partition}/{segment}/100/1"),
+            log_path: format!("stats_log/{collection}/{partition}/{segment}/100/1"),
             log_size: size,
             ..Binlog::default()
         };

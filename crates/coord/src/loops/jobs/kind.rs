@@ -166,7 +166,7 @@ pub(crate) trait JobKind: Send + Sync {
     /// Called before that command is proposed.
     ///
     /// # Errors
-    /// It has to wait for the next round.
+    /// `Invalid` fails the job. After any other error, it waits for the next round.
     async fn prepare(&self, _row: &Self::Row, _finish: &Command) -> Result<(), ApiError> {
         Ok(())
     }

@@ -154,6 +154,9 @@ impl<L: JobLeader, K: JobKind> Jobs<L, K> {
                 }
             };
             if let Err(error) = self.kind.prepare(row, &command).await {
+                if let ApiError::Invalid(detail) = &error {
+                    return self.fail(row, detail).await;
+                }
                 tracing::warn!(id, %error, "cannot complete {} yet; will retry", K::NAME);
                 self.leader.orders().set_problem(K::order(id), error);
                 return;

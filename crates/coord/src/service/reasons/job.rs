@@ -3,10 +3,10 @@
 use quorate_meta::model::{IndexBuild, Segment};
 use quorate_meta::plan::index_build::{Unbuilt, lacking};
 use quorate_meta::plan::schedule::NodeSlots;
-use quorate_meta::{CollectionId, State};
+use quorate_meta::{CollectionId, SegmentId, State};
 use quorate_rpc::proto::quorate::admin::{GetReasonsResponse, Reason};
 
-use super::{Due, hindered, reason};
+use super::{Due, reason};
 use crate::coordinator::Coordinator;
 use crate::error::{Result, no_index};
 use crate::leader::Scope;
@@ -42,9 +42,10 @@ impl Coordinator {
             Ok(_) => reason("compacted", &Due(&["7.13"]), next),
             Err(undone) => reason("compacted", &undone, next),
         };
+        let inputs = row.plan.inputs.iter().map(|it| SegmentId(it.segment_id));
         Some(Reason {
             of: format!("compaction {plan_id}"),
-            ..hindered(reason, scope, &CompactionJobs::order(plan_id))
+            ..self.blocked(reason, scope, &CompactionJobs::order(plan_id), inputs)
         })
     }
 
@@ -70,7 +71,7 @@ impl Coordinator {
             Ok(_) => reason("indexed", &Due(&["8.4"]), next),
             Err(undone) => reason("indexed", &Unbuilt::Undone(undone), next),
         };
-        hindered(reason, scope, &IndexBuilds::order(row.id))
+        self.blocked(reason, scope, &IndexBuilds::order(row.id), [row.segment])
     }
 
     /// Why a flushed segment lacks indexes.

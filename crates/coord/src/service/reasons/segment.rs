@@ -12,7 +12,7 @@ use quorate_meta::text::format_duration;
 use quorate_meta::{DataNodeId, SegmentId, State};
 use quorate_rpc::proto::quorate::admin::{GetReasonsResponse, Reason};
 
-use super::{Due, all, hindered, reason};
+use super::{Due, all, reason};
 use crate::coordinator::Coordinator;
 use crate::error::{Result, no_segment};
 use crate::leader::grants::ChannelGrants;
@@ -156,7 +156,7 @@ impl Coordinator {
                     sealed_for_ms: scope.clock.stamp().ms_since(segment.sealed_at),
                 };
                 let order = NodeOrder::Flush(segment.channel.to_string());
-                vec![hindered(reason("flushed", &writing, next), scope, &order)]
+                vec![self.blocked(reason("flushed", &writing, next), scope, &order, [])]
             }
             Err(why) => {
                 let mut reasons = vec![reason("flushed", &why, next)];

@@ -1,0 +1,55 @@
+//! Rejects binlogs that a data node has written outside the cluster's object store (`docs/rules.md` §4.13).
+
+use std::collections::BTreeMap;
+
+use quorate_meta::pb::BinlogRef;
+use quorate_meta::text::truncate_reason;
+use quorate_objects::LogPath;
+
+use super::file::{ExpectedFile, ExpectedSize, FileState, examine_files};
+use crate::coordinator::Coordinator;
+use crate::error::{ApiError, Result};
+use crate::milvus::store_root;
+
+impl Coordinator {
+    /// Checks that the root in each path is the object store, where the file check and garbage collection look. A node
+    /// may mount it under another name, so one file of each unknown root is looked up.
+    ///
+    /// # Errors
+    /// A root is another place, or the store failed.
+    pub(crate) async fn check_roots(&self, files: &[BinlogRef]) -> Result<()> {
+        let settings = self.settings();
+        // Milvus reads files by their saved paths, and its data nodes exit when a save is rejected.
+        let Some(objects) = self.objects().filter(|_| !settings.mode.is_milvus()) else {
+            return Ok(());
+        };
+        let mut samples = BTreeMap::new();
+        for file in files.iter().filter(|file| !file.path.is_empty()) {
+            if let Ok(below) = LogPath::parse(&file.path).map(|it| it.to_string())
+                && let Some(root) = file.path.strip_suffix(&below)
+            {
+                samples.entry(root.trim_end_matches('/')).or_insert(below);
+            }
+        }
+        samples.retain(|root, _| *root != store_root(&settings.object_store).trim_end_matches('/'));
+        let expected = samples.values().map(|path| ExpectedFile {
+            path: path.clone(),
+            size: ExpectedSize::AtLeast(0),
+            index: None,
+        });
+        let expected = expected.collect();
+        let states = examine_files(objects, expected).await;
+        let states = states.map_err(|error| ApiError::Internal(error.to_string()))?;
+        match samples
+            .iter()
+            .find(|(_, path)| states.get(*path) == Some(&FileState::Missing))
+        {
+            None => Ok(()),
+            Some((root, path)) => Err(ApiError::Invalid(format!(
+                "{}/ is not the root of the object store, which has no {path}; write binlogs directly below \
+                 quorate.objectStore.url",
+                truncate_reason(root)
+            ))),
+        }
+    }
+}

@@ -55,15 +55,6 @@ pub(super) fn reason(not_yet: &str, why: &impl PlanReason, next: Option<Duration
     }
 }
 
-/// Adds the problem of the order that was given for it.
-fn hindered(mut reason: Reason, scope: &Scope, order: &NodeOrder) -> Reason {
-    let problem = scope.orders.describe(order);
-    if !problem.is_empty() {
-        reason.text = format!("{}; {problem}", reason.text);
-    }
-    reason
-}
-
 impl Coordinator {
     /// Why a segment, a channel or an index makes no progress.
     ///
@@ -89,15 +80,18 @@ impl Coordinator {
         }
     }
 
-    /// Adds the problem of an order that uses the object store, and the alarms that can explain it.
+    /// Adds the problem of the order that was given for it, and the alarms that can explain it.
     fn blocked(
         &self,
-        reason: Reason,
+        mut reason: Reason,
         scope: &Scope,
         order: &NodeOrder,
         inputs: impl IntoIterator<Item = SegmentId>,
     ) -> Reason {
-        let mut reason = hindered(reason, scope, order);
+        let problem = scope.orders.describe(order);
+        if !problem.is_empty() {
+            reason.text = format!("{}; {problem}", reason.text);
+        }
         reason.text = self.with_alarms(reason.text, inputs);
         reason
     }

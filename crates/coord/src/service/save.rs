@@ -40,12 +40,12 @@ impl Coordinator {
         let scope = self.scope()?;
         for _ in 0..TRIES {
             self.node.barrier(Linearizable).await?;
-            let command = match self.save_command(&request) {
-                Ok(command) => self.check_roots(&command.refs).await.and(Ok(command)),
+            let command = match self.save_command(&request).map(Command::SaveBinlogs) {
+                Ok(command) => self.check_roots(&command).await.and(Ok(command)),
                 rejected => rejected,
             };
             let saved = match command {
-                Ok(command) => scope.propose_unfenced(Command::SaveBinlogs(command)).await,
+                Ok(command) => scope.propose_unfenced(command).await,
                 // Errors come in Milvus's order: first about the owner of the channel, then about the segment, and only
                 // then about the files.
                 Err(problem) => scope

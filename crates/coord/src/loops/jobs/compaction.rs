@@ -173,14 +173,9 @@ impl JobKind for CompactionJobs {
     }
 
     async fn prepare(&self, row: &Compaction, finish: &Command) -> Result<(), ApiError> {
+        self.coordinator.check_roots(finish).await?;
         match finish {
             Command::FinishCompaction(finish) => {
-                for output in &finish.outputs {
-                    self.coordinator.check_roots(&output.refs).await?;
-                }
-                for target in &finish.deltas {
-                    self.coordinator.check_roots(&target.refs).await?;
-                }
                 self.coordinator.copy_to_outputs(&row.plan, finish).await
             }
             _ => Ok(()),

@@ -21,6 +21,7 @@ use tokio::time::Instant;
 
 use super::{JobKind, JobLimits, JobRefusal, JobRow, JobStanding};
 use crate::coordinator::Coordinator;
+use crate::error::ApiError;
 use crate::leader::Scope;
 use crate::metrics;
 use crate::outbound::NodeError;
@@ -168,6 +169,10 @@ impl JobKind for IndexBuilds {
         let is_milvus = self.coordinator.settings().mode.is_milvus();
         let engine_version = is_milvus.then_some(made.current_index_version);
         Ok(finished(row.id, row.version, made, engine_version))
+    }
+
+    async fn prepare(&self, _row: &IndexBuild, finish: &Command) -> Result<(), ApiError> {
+        self.coordinator.check_roots(finish).await
     }
 
     fn take_back(row: &IndexBuild) -> Command {

@@ -5,7 +5,7 @@ use quorate_meta::model::{Level, Segment};
 use quorate_meta::plan::compact::{self, CompactionGroup, Unclustered};
 use quorate_rpc::proto::quorate::admin::Reason;
 
-use super::{Due, hindered, reason};
+use super::{Due, reason};
 use crate::coordinator::Coordinator;
 use crate::leader::{ScanKind, Scope};
 use crate::loops::jobs::analyze::{self, AnalysisJobs};
@@ -63,7 +63,7 @@ impl Coordinator {
         };
         Some(Reason {
             of: format!("centroids of compaction {plan_id}"),
-            ..hindered(reason, scope, &AnalysisJobs::order(plan_id))
+            ..self.blocked(reason, scope, &AnalysisJobs::order(plan_id), [])
         })
     }
 }

@@ -56,6 +56,7 @@ mod milvus_mode;
 mod milvus_move;
 mod milvus_names;
 mod milvus_owned;
+mod milvus_properties;
 mod milvus_releases;
 mod missing_files;
 mod moves;

@@ -14,12 +14,12 @@ use quorate_rpc::proto::milvus::milvus::{GetCompactionPlansRequest, ManualCompac
 use quorate_rpc::proto::milvus::msg::MsgPosition;
 use quorate_tests::ask;
 use quorate_tests::cluster::{Cluster, Options, until};
-use serde_json::json;
 
 use crate::milvus_mode::{COLLECTION, Milvus, channel_name, watch_key};
 use crate::milvus_move::{
     PARTITION, SEGMENT, key_of, record, stored, stored_build, stored_copy, stored_index, taken_over,
 };
+use crate::milvus_properties::{TTL, broadcast};
 
 const NODE: i64 = 5;
 /// Ids that the data node takes from RootCoord.
@@ -276,7 +276,7 @@ async fn a_collection_can_disable_automatic_compaction_also_before_a_takeover() 
     let why = why_not(&cluster).await;
     assert!(why.contains("collection.autocompaction.enabled"), "{why}");
     assert!(node.with(|node| node.plans.is_empty()));
-    milvus.store(record(COLLECTION, (1, "docs"), 0, &[])).await;
+    broadcast(&cluster, disabled[0].0, "true").await;
     assert_eq!(planned(&node).await, THREE);
 }
 
@@ -297,26 +297,82 @@ async fn a_compaction_that_leaves_no_rows_has_a_positive_target() {
     assert!(plans.merge_infos[0].target > 0, "{plans:?}");
 }
 
+/// A segment whose rows were written in 1970.
+fn ancient() -> Vec<(String, Vec<u8>)> {
+    let mut keys = stored();
+    let (_, value) = keys
+        .iter_mut()
+        .find(|(key, _)| key.contains("/binlog/"))
+        .unwrap();
+    let mut logs = FieldBinlog::decode(&value[..]).unwrap();
+    logs.binlogs[0].timestamp_to = 1 << 41;
+    *value = logs.encode_to_vec();
+    keys
+}
+
+// Rule 11.6
 #[tokio::test]
-async fn the_entity_expiration_is_the_ttl_of_collections_without_their_own() {
-    let options = Options::new(1, 0).set("common.entityExpiration", 3600);
-    let (cluster, milvus) = taken_over(options, &stored()).await;
-    let ttl = "collection.ttl.seconds";
-    for (own, wanted) in [
-        (None, json!("3600")),
-        (Some("7200"), json!("7200")),
-        (Some("0"), json!(null)),
-    ] {
-        let properties: Vec<_> = own.map(|own| (ttl, own)).into_iter().collect();
-        milvus
-            .store(record(COLLECTION, (1, "docs"), 0, &properties))
-            .await;
-        until("the collection has this TTL", async || {
-            let shown = cluster.json(&["collections", "show", "docs"]).await;
-            (shown["properties"][ttl] == wanted).then_some(())
-        })
-        .await;
+async fn an_expired_segment_is_removed_by_its_data_node_and_leaves_an_event() {
+    let (cluster, milvus) = taken_over(eager(), &ancient()).await;
+    let node = start_compactor(&cluster, &milvus).await;
+    save_deletes(&cluster, SEGMENT, DELTALOG).await;
+    broadcast(&cluster, TTL, "60").await;
+    assert_eq!(planned(&node).await, [SEGMENT]);
+    node.with(|node| node.rows = Some(0));
+    has_segments(&cluster, &[]).await;
+    let events = cluster
+        .json(&["events", "--kind", "expiry"])
+        .await
+        .to_string();
+    assert!(
+        events.contains("10 expired rows of collection docs") && events.contains("TTL: 60 s"),
+        "{events}"
+    );
+}
+
+#[tokio::test]
+async fn a_compaction_names_the_alarm_about_its_input() {
+    let (cluster, milvus) = taken_over(eager(), &stored()).await;
+    let node = start_compactor(&cluster, &milvus).await;
+    compact(&cluster).await;
+    planned(&node).await;
+    assert!(!cluster.cli(&["check", "--objects"]).await.status.success());
+    let listed = cluster.json(&["compactions", "list"]).await.to_string();
+    for text in [listed, why_not(&cluster).await] {
+        assert!(
+            text.contains(&format!("alarm files-missing: segment {SEGMENT}")),
+            "{text}"
+        );
     }
+}
+
+// Rule 10.10
+#[tokio::test]
+async fn a_dropped_collection_leaves_no_unrecorded_file() {
+    let options = Options::new(1, 0)
+        .set("dataCoord.gc.dropTolerance", 1)
+        .set("quorate.gc.condemnGrace", 1);
+    let (cluster, milvus) = taken_over(options, &stored()).await;
+    let [own, other] = [COLLECTION, OUTPUT].map(|collection| {
+        let directory = cluster
+            .object_store()
+            .join(format!("delta_log/{collection}/{PARTITION}/{OUTPUT}"));
+        std::fs::create_dir_all(&directory).unwrap();
+        std::fs::write(directory.join("7"), "deletes").unwrap();
+        directory.join("7")
+    });
+    cluster.json(&["gc", "adopt", "--force"]).await;
+    let (key, _) = record(COLLECTION, (1, "docs"), 0, &[]);
+    milvus.put(&key, "\u{26fc}", 0).await;
+    cluster
+        .json(&["collections", "drop", "docs", "--force-unknown"])
+        .await;
+    until("the file is deleted", async || {
+        cluster.json(&["gc", "run"]).await;
+        (!own.exists()).then_some(())
+    })
+    .await;
+    assert!(other.exists());
 }
 
 // Rule 10.6

@@ -388,7 +388,12 @@ async fn rootcoord_tells_how_long_rows_live() {
             vec![pair("mmap.enabled", "true"), pair(TTL, "60")],
             vec![pair(TTL, "60")],
         ),
-        (docs.id, vec![pair("mmap.enabled", "true")], vec![]),
+        (
+            docs.id,
+            vec![pair("mmap.enabled", "true")],
+            vec![pair(TTL, "60")],
+        ),
+        (docs.id, vec![pair(TTL, "0")], vec![]),
     ] {
         let request = AlterCollectionRequest {
             collection_id,

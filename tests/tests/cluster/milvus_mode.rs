@@ -374,6 +374,24 @@ async fn the_channel_of_a_data_node_whose_lease_has_ended_goes_to_another_one() 
 }
 
 #[tokio::test]
+async fn a_standby_datacoord_loses_its_session_keys_but_keeps_its_lease() {
+    let cluster = serving(1).await;
+    let own = found_at_leader(&cluster).await;
+    let milvus = Milvus::at(&cluster, 0);
+    let lease = milvus.grant().await;
+    for name in ["datacoord-30", "indexcoord-30", "querycoord-30"] {
+        milvus.start(name, 30, lease).await;
+    }
+    let keys = until("only the other role is left", async || {
+        let keys = milvus.keys().await?;
+        let left = keys.keys().filter(|key| key.ends_with("-30"));
+        left.eq(["session/querycoord-30"]).then_some(keys)
+    })
+    .await;
+    assert!(keys.contains_key(&format!("session/datacoord-{own}")));
+}
+
+#[tokio::test]
 async fn another_datacoord_keeps_its_place_until_it_ends() {
     let mut cluster = Cluster::start(Options::new(1, 0)).await;
     let milvus = Milvus::at(&cluster, 0);

@@ -104,6 +104,29 @@ async fn a_partition_that_milvus_drops_is_no_longer_listed() {
     assert_eq!(show(&cluster, "docs").await["rows"], 10);
 }
 
+// Rule 5.18
+#[tokio::test]
+async fn segments_are_dropped_with_their_partition_but_not_with_a_corrupt_key() {
+    let key = |id| format!("root-coord/partitions/{COLLECTION}/{id}");
+    let partition = |id, state| named(&[(1, id), (4, COLLECTION), (5, state)], (2, "monday"));
+    for dropped in [partition(PARTITION, 2), "\u{26fc}".into()] {
+        let (cluster, milvus) = taken_over(Options::new(1, 0), &stored()).await;
+        milvus.put(&key(PARTITION), vec![0xff], 0).await;
+        milvus.put(&key(OTHER), partition(OTHER, 0), 0).await;
+        let shown = until("the keys were read", async || {
+            Some(show(&cluster, "docs").await).filter(|it| it.to_string().contains("monday"))
+        })
+        .await;
+        assert_eq!(shown["rows"], 10);
+        milvus.put(&key(PARTITION), dropped, 0).await;
+        until("the rows are dropped", async || {
+            (show(&cluster, "docs").await["rows"] == 0).then_some(())
+        })
+        .await;
+        cluster.is_equal_everywhere().await;
+    }
+}
+
 #[tokio::test]
 async fn index_nodes_are_counted_and_named_as_index_nodes() {
     let cluster = serving(1).await;

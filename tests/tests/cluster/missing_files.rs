@@ -81,6 +81,17 @@ async fn a_truncated_file_is_found_and_shown_at_every_replica_until_it_is_repair
 }
 
 #[tokio::test]
+async fn the_alarm_outlasts_a_leader_that_is_killed_right_after_raising_it() {
+    let mut cluster = filled(1).await;
+    let (id, files) = first_segment(&cluster, "docs").await;
+    std::fs::remove_file(&files[0]).unwrap();
+    damage(&cluster).await;
+    cluster.kill_replica(0).await;
+    cluster.start_replica(0);
+    alarm_named(&cluster, "files-missing", Some(&format!("segment {id}:"))).await;
+}
+
+#[tokio::test]
 async fn a_restore_reports_missing_files_and_keeps_orphans_until_the_segment_is_abandoned() {
     let mut old = filled(1).await;
     let file = old.folder().join("one").display().to_string();

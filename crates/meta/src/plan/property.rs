@@ -465,6 +465,18 @@ mod tests {
         assert_eq!(*cluster.of_row(&own), expected);
     }
 
+    // Rule 7.49
+    #[test]
+    fn with_milvus_the_row_limit_follows_from_the_size_limit() {
+        let mut cluster = PlanPolicy::default();
+        cluster.compact.packing = Packing::Milvus;
+        let own = pb::CollectionRow {
+            row_size_bytes: 300,
+            ..row(&[("dataCoord.segment.maxSize", 30_000)])
+        };
+        assert_eq!(cluster.of_row(&own).segment.rows_max, 100);
+    }
+
     #[test]
     fn every_property_sets_what_it_reads() {
         for property in PROPERTIES {

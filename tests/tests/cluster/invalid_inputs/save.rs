@@ -276,3 +276,27 @@ async fn a_flushed_segment_takes_repeats_and_nothing_new() {
         SegmentState::Dropped
     );
 }
+
+// Rule 4.13
+#[tokio::test]
+async fn the_root_of_a_saved_path_must_be_the_object_store() {
+    let world = World::new().await;
+    let segment = world.grow().await;
+    let (collection, partition) = (world.collection.id, world.collection.partitions[0].id);
+    let directory = format!("insert_log/{collection}/{partition}/{segment}/100");
+    // The second root is another mount point of the store.
+    for (written_below, root, code) in [("files", "files", 1100), ("", "/mnt/objects", 0)] {
+        let written = world
+            .cluster
+            .object_store()
+            .join(written_below)
+            .join(&directory);
+        std::fs::create_dir_all(&written).unwrap();
+        std::fs::write(written.join("1"), "rows").unwrap();
+        let request = SaveBinlogPathsRequest {
+            field2_binlog_paths: vec![insert_log(format!("{root}/{directory}/1"), 10)],
+            ..world.save(segment)
+        };
+        assert_eq!(world.saved(request).await.code, code, "{root}");
+    }
+}

@@ -47,7 +47,15 @@ impl Mover<'_> {
             self.check_attempt(MilvusMove::Taking)?;
         }
         match step {
-            MilvusMoveStep::Begin => self.begin_check().await,
+            MilvusMoveStep::Begin => {
+                // A dry run can be the last step before RootCoord stops and loses its altered properties.
+                let mut records = Records::new(self.coordinator, &self.keys);
+                records.refresh(self.coordinator).await?;
+                self.coordinator
+                    .gather_evidence(self.scope, &records)
+                    .await?;
+                self.begin_check().await
+            }
             MilvusMoveStep::Check => self.check().await,
             _ if self.dry_run => refused("a dry run stops after the check"),
             MilvusMoveStep::TakeCollections => self.take_collections().await,

@@ -20,7 +20,11 @@ use crate::milvus::{CollectionInfo, MilvusKeys, keys_below, table};
 impl Coordinator {
     /// Finds out how far the properties in RootCoord's keys can be trusted, once for each revision of a key. That
     /// includes collections that await a takeover, because standalone Milvus must be stopped for it.
-    pub(super) async fn gather_evidence(&self, scope: &Scope, records: &Records) -> Result<()> {
+    pub(in crate::milvus) async fn gather_evidence(
+        &self,
+        scope: &Scope,
+        records: &Records,
+    ) -> Result<()> {
         scope.property_evidence.lock().retain(|id, (revision, _)| {
             records.live(*id).is_some_and(|it| it.revision == *revision)
         });

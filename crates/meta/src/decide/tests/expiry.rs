@@ -4,7 +4,8 @@ use pb::CompactionKind::Mix;
 use pb::CompactionState;
 
 use super::*;
-use crate::feature::COLLECTION_SETTINGS;
+use crate::feature::{COLLECTION_SETTINGS, EXPIRY_EVENTS, MILVUS_PROPERTIES};
+use crate::model::EventKind;
 use crate::plan::expiry::TTL;
 
 const A: i64 = FIRST_ID + 5;
@@ -200,4 +201,64 @@ fn a_segment_goes_as_a_whole_once_its_last_row_has_expired() {
     ));
     assert_eq!(violations(&store.state), Vec::<String>::new());
     assert_eq!(store.reloaded(), store.state);
+}
+
+// Rule 11.13
+#[test]
+fn ttl_changes_and_removed_rows_are_aggregated_events() {
+    let mut store = Store::aged();
+    store.flushed(B, 20, 2);
+    store.done(raise(EXPIRY_EVENTS));
+    for segment in [A, B] {
+        store.done(drop_expired(&[segment], 2000));
+    }
+    for seconds in 100..200 {
+        store.done(alter(&[(TTL, seconds)], &[]));
+    }
+    let events = |kind| -> Vec<_> {
+        store
+            .state
+            .events_of(kind)
+            .map(|(_, it)| (it.of, it.count))
+            .collect()
+    };
+    assert_eq!(events(EventKind::Expiry), [(60, 30)]);
+    let changes = events(EventKind::Ttl);
+    assert_eq!(
+        (changes.len(), changes[0], changes[9]),
+        (10, (60, 100), (108, 199))
+    );
+    assert_eq!(store.reloaded(), store.state);
+}
+
+// Rule 11.7
+#[test]
+fn any_raise_of_the_ttl_cancels_a_task_of_milvus() {
+    let mut store = Store::aged();
+    store.done(raise(MILVUS_PROPERTIES));
+    let mut row = pb::CollectionRow::clone(store.state.collection(CollectionId(FIRST_ID)).unwrap());
+    row.of_root_coord = true;
+    store.state.merge(&Delta {
+        changes: vec![StateChange::Collection(row)],
+        events: Vec::new(),
+    });
+    let plan = pb::StartCompaction {
+        ttl_ms: 60_000,
+        ..store.rewrite(2000)
+    };
+    store.done(Command::StartCompaction(plan.clone()));
+    // The task has waited for so long that its cutoff is valid under the new TTL too.
+    store.later(600_000, alter(&[(TTL, 120)], &[]));
+    assert_eq!(
+        store.state.compaction(PLAN).unwrap().state(),
+        CompactionState::Failed
+    );
+    let late = pb::StartCompaction {
+        plan_id: PLAN + 1,
+        ..plan
+    };
+    assert_eq!(
+        store.refused(Command::StartCompaction(late)),
+        RejectReason::IllegalState
+    );
 }

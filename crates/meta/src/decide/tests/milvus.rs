@@ -3,7 +3,7 @@
 use pb::CompactionKind::Merge;
 
 use super::*;
-use crate::feature::MILVUS_NODES;
+use crate::feature::{KEPT_STARTS, MILVUS_NODES, ROW_BYTES};
 use crate::model::compaction::MILVUS_IDS;
 use crate::plan::gc::{ObjectRef, ObjectStatus, object_status};
 
@@ -197,4 +197,51 @@ fn deletes_for_a_compacted_segment_reach_its_output() {
     elsewhere.refs[0].path = "files/delta_log/1/2/3/4".into();
     let refused = store.refused(Command::SaveBinlogs(elsewhere));
     assert_eq!(refused, RejectReason::Invalid);
+}
+
+// Rule 4.6
+#[test]
+fn a_save_to_a_dropped_segment_keeps_the_start_of_another() {
+    let mut store = two_flushed();
+    store.done(open(NEW));
+    let mut drop = pb::SaveBinlogs {
+        refs: Vec::new(),
+        dropped: true,
+        ..deletes(&store, A)
+    };
+    store.done(Command::SaveBinlogs(drop.clone()));
+    let start = Ts::from_ms(600);
+    let position = Some(pb::Position {
+        ts: start.0,
+        ..Default::default()
+    });
+    drop.start_positions = vec![pb::SegmentPosition {
+        segment_id: NEW,
+        position,
+    }];
+    assert_eq!(
+        store.run(Command::SaveBinlogs(drop.clone())),
+        CommandOutcome::already()
+    );
+    store.done(raise(KEPT_STARTS));
+    store.done(Command::SaveBinlogs(drop));
+    assert_eq!(store.state.segment(SegmentId(NEW)).unwrap().start, start);
+}
+
+// Rule 7.49
+#[test]
+fn compression_does_not_make_an_output_smaller_than_its_share_of_the_inputs() {
+    let mut store = two_flushed();
+    store.done(raise(ROW_BYTES));
+    store.done(Command::SaveBinlogs(deletes(&store, A)));
+    begin(&mut store, &[A, B]);
+    let mut result = store.result(PLAN, &[A, B], &[(OUT, 15)]);
+    for file in &mut result.outputs[0].refs {
+        (file.log_size_bytes, file.memory_size_bytes) = (1, 0);
+    }
+    store.done(Command::FinishCompaction(result));
+    let [a, b, out] =
+        [A, B, OUT].map(|id| store.state.segment(SegmentId(id)).unwrap().merge_bytes());
+    assert_eq!(out, (a + b) / 2);
+    assert_eq!(store.reloaded(), store.state);
 }

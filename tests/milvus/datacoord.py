@@ -19,12 +19,17 @@ def files(address, collection, segments):
 
 
 def paths(channel, method, request, places):
+    answer = call(channel, method, request)
+    return [path.decode() for place in places for path in inside(answer, *place)]
+
+
+def call(channel, method, request):
     """Calls a method. Milvus's client has no messages for it, so the fields are known by their numbers."""
     answer = channel.unary_unary("/milvus.proto.data.DataCoord/" + method)(request, timeout=PATIENCE)
     # A status has a code in two forms.
     if any(code for place in [(1, 1), (1, 3)] for code in inside(answer, *place)):
         raise RuntimeError(f"{method}: {answer}")
-    return [path.decode() for place in places for path in inside(answer, *place)]
+    return answer
 
 
 def inside(message, number, *deeper):

@@ -2,6 +2,7 @@
 import io
 import os
 import shutil
+import urllib.request
 from contextlib import suppress
 
 from minio import Minio
@@ -9,7 +10,7 @@ from minio.commonconfig import CopySource
 from minio.error import S3Error
 
 from processes import Process
-from stores import listens, own_hosts
+from stores import own_hosts
 
 # Seconds in which MinIO must start.
 PATIENCE = 60
@@ -76,6 +77,8 @@ class Directory:
 class Bucket:
     root = "files"
     url = f"s3://{BUCKET}/{root}"
+    # For Milvus and Quorate. The test itself always connects to MinIO directly.
+    port = PORT
 
     def __init__(self, folder, program):
         (self.host,) = own_hosts(1)
@@ -96,9 +99,17 @@ class Bucket:
 
     def __enter__(self):
         self.process.start()
-        self.process.until_ready("MinIO", lambda: listens(self.host, PORT), PATIENCE)
+        self.process.until_ready("MinIO", self.is_ready, PATIENCE)
         self.client.make_bucket(BUCKET)
         return self
+
+    def is_ready(self):
+        """MinIO listens earlier, but then makes clients wait a minute before they retry."""
+        try:
+            urllib.request.urlopen(f"http://{self.host}:{PORT}/minio/health/cluster", timeout=5).close()
+            return True
+        except OSError:
+            return False
 
     def __exit__(self, *_):
         self.process.kill()
@@ -108,7 +119,7 @@ class Bucket:
             "localStorage.path": self.cache,
             "common.storageType": "minio",
             "minio.address": self.host,
-            "minio.port": PORT,
+            "minio.port": self.port,
             "minio.accessKeyID": ACCESS_KEY,
             "minio.secretAccessKey": SECRET_KEY,
             "minio.bucketName": BUCKET,
@@ -118,7 +129,7 @@ class Bucket:
     def replica_settings(self):
         return {
             "quorate.objectStore.url": self.url,
-            "quorate.objectStore.endpoint": f"http://{self.host}:{PORT}",
+            "quorate.objectStore.endpoint": f"http://{self.host}:{self.port}",
             "quorate.objectStore.allowHttp": True,
             "quorate.objectStore.accessKey": ACCESS_KEY,
             "quorate.objectStore.secretKey": SECRET_KEY,
@@ -140,7 +151,7 @@ class Bucket:
     def variables(self):
         """The environment that a `quorate` command needs to read `url`."""
         return {
-            "QUORATE_S3_ENDPOINT": f"http://{self.host}:{PORT}",
+            "QUORATE_S3_ENDPOINT": f"http://{self.host}:{self.port}",
             "QUORATE_S3_ALLOW_HTTP": "true",
             "QUORATE_S3_ACCESS_KEY": ACCESS_KEY,
             "QUORATE_S3_SECRET_KEY": SECRET_KEY,

@@ -124,8 +124,8 @@ class Milvus:
 
     def until_it_answers(self):
         """Waits until it knows of all its nodes. One DataCoord is active, whoever it is."""
-        roles = [part.lower() for part in PARTS] if self.roles == STANDALONE else CLUSTER_AND_DATACOORD
-        wanted = sorted(roles)
+        roles = [part.lower() for part in PARTS] if self.roles == STANDALONE else self.roles
+        wanted = sorted([role for role in roles if role != "datacoord"] + ["datacoord"])
         deadline = time.monotonic() + PATIENCE
         while True:
             try:

@@ -4,6 +4,7 @@ import tempfile
 from collections import namedtuple
 from contextlib import ExitStack
 
+import model_settings
 from kafka import Kafka
 from objects import Bucket, Directory
 from secured import SecuredQuorate
@@ -46,7 +47,25 @@ STALLED = {
     for members in (1, 3)
 }
 
+MODEL = Setup(
+    "Milvus with Quorate as its DataCoord",
+    Quorate,
+    STANDALONE,
+    True,
+    {**FOLLOW, **model_settings.MILVUS},
+    replica_settings=model_settings.REPLICAS,
+)
+MODEL_CONTROL = Setup(
+    "Milvus with its own DataCoord", Etcd, STANDALONE, False, {**model_settings.MILVUS, **model_settings.DATACOORD}, 1
+)
+
 SETUPS = {
+    "model": MODEL,
+    "model-cluster": MODEL._replace(roles=[*CLUSTER, "datanode"]),
+    "model-control": MODEL_CONTROL,
+    "model-cluster-control": MODEL_CONTROL._replace(roles=[*CLUSTER_AND_DATACOORD, "datanode"]),
+    "model-collections": MODEL._replace(replica_settings=model_settings.PATIENT_REPLICAS),
+    "model-slow-store": MODEL._replace(replica_settings=model_settings.PATIENT_REPLICAS),
     **STALLED,
     "store": Setup("Milvus on Quorate", Quorate, STANDALONE, False, {}),
     "standalone": Setup("Milvus with Quorate as its DataCoord", Quorate, STANDALONE, True, FOLLOW),
@@ -102,7 +121,7 @@ SETUPS = {
 S3 = "-s3"
 
 
-def run(name, options, folder, use, proxy=Sidecar):
+def run(name, options, folder, use, proxy=Sidecar, bucket=Bucket):
     """Runs a new Milvus on a new store, and returns what `use` makes of both."""
     setup = SETUPS[name.removesuffix(S3)]
     place = tempfile.mkdtemp(prefix=f"{name}-", dir=folder)
@@ -113,7 +132,7 @@ def run(name, options, folder, use, proxy=Sidecar):
     with ExitStack() as running:
         if setup.roles != STANDALONE:
             settings = {**settings, **running.enter_context(Kafka(place)).settings()}
-        objects = running.enter_context(Bucket(place, options.minio) if name.endswith(S3) else Directory(place))
+        objects = running.enter_context(bucket(place, options.minio) if name.endswith(S3) else Directory(place))
         home = os.path.join(place, "milvus")
         milvus = Milvus(options.programs, home, (store.sidecar or store).endpoints, objects, setup.roles, settings)
         if setup.is_datacoord:

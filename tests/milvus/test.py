@@ -13,6 +13,7 @@ import os
 import sys
 
 import host_loss
+import model
 import network
 from backup import back_up_and_restore
 from doctor import examine_datacoord, examine_milvus
@@ -44,10 +45,13 @@ PARTS += [name + S3 for name in ("standalone", "cluster", "takeover", "backup")]
 LOST_DISKS = ["lost-disks", "lost-disks-store"]
 PARTS += [name + S3 for name in LOST_DISKS]
 PARTS += ["doctor", "doctor-etcd" + S3, "doctor-datacoord", "doctor-restarts"]
+PARTS += ["model", "model-cluster"]
 PARTS += ["stalled-disks", "store-faults", "standalone-faults", "cluster-faults"]
 PARTS += [*host_loss.PARTS, "host-loss-own-clients"]
 # Steps that run only when they are asked for. They show that the recorded answers are right.
 MORE_PARTS = ["etcd", "etcd" + S3, "datacoords"]
+# The controls and the long variants of the model test.
+MORE_PARTS += [name for name in model.PARTS if name not in PARTS]
 # Rewrites the fixture in tests/data.
 MORE_PARTS += ["doctor-fixture" + S3]
 
@@ -180,7 +184,9 @@ def run_parts(options, folder):
     uses["doctor-fixture"] = record
     for name in PARTS + MORE_PARTS:
         setup = name.removesuffix(S3)
-        if name in options.only and setup in SETUPS:
+        if name in options.only and name in model.PARTS:
+            yield model.run_part(name, options, folder)
+        elif name in options.only and setup in SETUPS:
             print(f"{name}: a user of {SETUPS[setup].told}, some minutes", flush=True)
             yield run(name, options, folder, uses.get(setup, compare))
     if "stalled-disks" in options.only:
@@ -218,6 +224,7 @@ def main():
     minutes = "how long each setup has faults; 0: not at all"
     parser.add_argument("--minutes", type=float, default=5, help=minutes)
     parser.add_argument("--silence", type=int, default=90, help="seconds for which a host is lost")
+    parser.add_argument("--seed", type=int, default=1, help="determines the steps of the model test")
     only = f"parts to run, with commas between them: {','.join(PARTS)} (the default), {','.join(MORE_PARTS)}"
     parser.add_argument("--only", type=lambda text: text.split(","), default=PARTS, help=only)
     options = parser.parse_args()

@@ -49,9 +49,9 @@ class Process:
             self.running.wait()
             self.running = None
 
-    def stop(self):
+    def stop(self, seconds=PATIENCE):
         self.running.terminate()
-        self.running.wait(PATIENCE)
+        self.running.wait(seconds)
         self.running = None
 
     def freeze(self):

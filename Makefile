@@ -131,11 +131,11 @@ test-consensus: setup programs ## of the slow tests, the scripted consensus regr
 test-ci test-nightly test-all: export NO_SKIPS = 1
 
 # The steps that CI and the release gate share.
-COMMON_STEPS := lint-scripts docs cluster-test "etcd-diff SEEDS=20" etcd-replay etcdctl-test etcd-command-test datacoord-replay \
+COMMON_STEPS := lint-scripts lint-fuzz docs cluster-test "etcd-diff SEEDS=20" etcd-replay etcdctl-test etcd-command-test datacoord-replay \
 	jepsen-smoke "milvus-test ONLY=model SEED=1"
-# CI has a time limit, so it leaves these out. jepsen-smoke runs the soak's workload and most disk faults, and the two
-# lints compile code again that make test has checked with other features.
-EXTRA_STEPS := lint-replica lint-fuzz test-slow "soak MINUTES=3" "test-faults ROUNDS=8"
+# CI has a time limit, so it leaves these out. jepsen-smoke runs the soak's workload and most disk faults, and
+# lint-replica compiles code again that make test has checked with other features.
+EXTRA_STEPS := lint-replica test-slow "soak MINUTES=3" "test-faults ROUNDS=8"
 
 test-ci: ## after make test, the rest of CI: script linters, and short runs of the simulation, Jepsen, real Milvus, file corruption and the comparison with etcd; as root
 	@scripts/steps.sh $(COMMON_STEPS) test-consensus "sim SEEDS=2" "test-faults ONLY=lying-disk,damage"

@@ -214,6 +214,11 @@ impl DataNodes for MilvusNodes {
         }
     }
 
+    async fn refuses_connections(&self, endpoint: &str, timeout: Duration) -> bool {
+        let (address, _) = split(endpoint);
+        self.nodes.refuses_connections(address, timeout).await
+    }
+
     async fn component_state(
         &self,
         endpoint: &str,

@@ -29,6 +29,9 @@ impl Coordinator {
         let scope = self.scope()?;
         let now = scope.clock.stamp();
         let policy = &self.settings().policy.plan;
+        if let Some(node) = source_of(request.base.as_ref()) {
+            scope.note_tick(node);
+        }
         // A wrong tick does not hold up the others.
         let mut refused = None;
         for tick in &request.msgs {

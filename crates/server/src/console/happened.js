@@ -5,7 +5,7 @@ import { moment, msOf } from './format.js';
 import { select } from './data.js';
 import { badge, changed, choose, part, table } from './parts.js';
 
-const KINDS = ['leader', 'replica', 'data-node', 'alarm', 'job', 'drop', 'keys', 'release', 'action'];
+const KINDS = ['leader', 'replica', 'data-node', 'alarm', 'job', 'drop', 'ttl', 'expiry', 'keys', 'release', 'action'];
 const SINCE = [
   ['', 'any time'],
   ['1', 'the last hour'],

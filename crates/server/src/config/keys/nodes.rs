@@ -108,7 +108,7 @@ pub(super) static KEYS: &[Key] = &[
         Immediately,
         NeededNodes,
         policy.plan.scarcity.needed,
-        "required number of available data nodes: a number, or half of the known nodes; with fewer, segments are sealed earlier and only manual compactions are planned"
+        "required number of available data nodes: a number, or half of the known nodes (with Milvus, one); with fewer, segments are sealed earlier and only manual compactions are planned"
     ),
     key!(
         "quorate.node.missedFor",

@@ -2,7 +2,6 @@
 
 use std::fmt;
 
-use super::recovery::has_position;
 use super::{Measure, PlanReason};
 use crate::model::Segment;
 use crate::pb::SealReason;
@@ -72,9 +71,8 @@ pub struct NotSealable {
     pub size_bytes: u64,
     /// Bytes at which it is full; 0 = there is no such limit.
     pub full_size_bytes: u64,
-    /// Its age, and the age at which it is sealed at its present size. `None`: none of its rows is saved, so it has no
-    /// age.
-    pub age: Option<Age>,
+    /// Its age, and the age at which it is sealed at its present size.
+    pub age: Age,
     /// The limits are lower than usual, because there are too few data nodes.
     pub is_scarce: bool,
 }
@@ -95,15 +93,8 @@ impl fmt::Display for NotSealable {
             let [there, full] = [self.size_bytes, self.full_size_bytes].map(bytes);
             write!(f, " and {there} of {full}")?;
         }
-        let told = match self.age {
-            Some(age) => write!(
-                f,
-                "; it will be sealed by age in {}",
-                format_duration(age.ms_max.saturating_sub(age.ms))
-            ),
-            None => f.write_str("; its age is counted once some of its rows are saved"),
-        };
-        told?;
+        let left = format_duration(self.age.ms_max.saturating_sub(self.age.ms));
+        write!(f, "; it will be sealed by age in {left}")?;
         match self.is_scarce {
             false => Ok(()),
             true => f.write_str("; the limits are lower while there are too few data nodes"),
@@ -120,15 +111,11 @@ impl PlanReason for NotSealable {
     }
 
     fn measures(&self) -> Vec<Measure> {
-        let mut measures = vec![
+        vec![
             Measure::new("rows", self.rows, self.full_rows),
             Measure::new("size_bytes", self.size_bytes, self.full_size_bytes),
-        ];
-        measures.extend(
-            self.age
-                .map(|age| Measure::new("age_ms", age.ms, age.ms_max)),
-        );
-        measures
+            Measure::new("age_ms", self.age.ms, self.age.ms_max),
+        ]
     }
 }
 
@@ -146,8 +133,8 @@ pub fn seal_reason(
     if u64::from(segment.insert_files) >= limit(policy.binlog_files_max.into()) {
         return Ok(SealReason::BinlogCount);
     }
-    let age = has_position(segment).then(|| now.ms_since(segment.first_row(now)));
-    if age.is_some_and(|age| age >= policy.life_ms_max) {
+    let age = now.ms_since(segment.first_row(now));
+    if age >= policy.life_ms_max {
         return Ok(SealReason::Lifetime);
     }
     let seal_rows = u64::try_from(segment.seal_rows.min(segment.max_rows)).unwrap_or(0);
@@ -164,7 +151,7 @@ pub fn seal_reason(
     } else {
         policy.life_ms_max
     };
-    if age.is_some_and(|age| age >= ms_max) {
+    if age >= ms_max {
         return Ok(SealReason::Age);
     }
     Err(NotSealable {
@@ -172,7 +159,7 @@ pub fn seal_reason(
         full_rows,
         size_bytes: view.size_bytes,
         full_size_bytes,
-        age: age.map(|ms| Age { ms, ms_max }),
+        age: Age { ms: age, ms_max },
         is_scarce: view.is_scarce,
     })
 }
@@ -233,10 +220,10 @@ mod tests {
             full_rows: 900,
             size_bytes: 0,
             full_size_bytes: 1 << 20,
-            age: Some(Age {
+            age: Age {
                 ms: 1000,
                 ms_max: 86_400_000,
-            }),
+            },
             is_scarce: false,
         };
         assert_eq!(ask(&segment, 899, 0, 2000), Err(open));
@@ -250,10 +237,10 @@ mod tests {
         let segment = growing();
         let sealed_at = |size_bytes, now_ms| {
             let open = ask(&segment, 1, size_bytes, now_ms).unwrap_err();
-            open.age.map(|age| age.ms_max)
+            open.age.ms_max
         };
-        assert_eq!(sealed_at(100, 700_000), Some(86_400_000));
-        assert_eq!(sealed_at(5000, 600_000), Some(600_000));
+        assert_eq!(sealed_at(100, 700_000), 86_400_000);
+        assert_eq!(sealed_at(5000, 600_000), 600_000);
         assert_eq!(ask(&segment, 1, 5000, 700_000), Ok(SealReason::Age));
         assert_eq!(ask(&segment, 1, 100, 90_000_000), Ok(SealReason::Lifetime));
     }
@@ -286,10 +273,10 @@ mod tests {
 
     // Rule 3.7
     #[test]
-    fn a_segment_without_rows_has_no_age() {
+    fn a_segment_without_a_position_ages_from_its_opening() {
         let mut segment = growing();
         segment.start = Ts::ZERO;
-        let open = ask(&segment, 0, 0, 90_000_000).unwrap_err();
-        assert_eq!(open.age, None);
+        assert_eq!(ask(&segment, 0, 0, 3000).unwrap_err().age.ms, 2000);
+        assert_eq!(ask(&segment, 0, 0, 90_000_000), Ok(SealReason::Lifetime));
     }
 }

@@ -33,10 +33,10 @@ fn reasons() -> Vec<(Box<dyn PlanReason>, &'static str)> {
         full_rows: 900,
         size_bytes: 1536,
         full_size_bytes: 512 << 20,
-        age: Some(Age {
+        age: Age {
             ms: 14 * SECOND,
             ms_max: 24 * HOUR,
-        }),
+        },
         is_scarce: false,
     };
     let deletes = LevelZeroDeletes {
@@ -55,10 +55,6 @@ fn reasons() -> Vec<(Box<dyn PlanReason>, &'static str)> {
         (
             Box::new(open),
             "it has 42 of 900 rows and 1.5 KiB of 512.0 MiB; it will be sealed by age in 24 h",
-        ),
-        (
-            Box::new(NotSealable { age: None, ..open }),
-            "it has 42 of 900 rows and 1.5 KiB of 512.0 MiB; its age is counted once some of its rows are saved",
         ),
         (
             Box::new(NotSealable {

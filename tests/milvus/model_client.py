@@ -19,7 +19,8 @@ FIELDS = [
     FieldSchema("text", DataType.VARCHAR, max_length=TEXT_BYTES),
     FieldSchema("vector", DataType.FLOAT_VECTOR, dim=DIMENSIONS),
 ]
-ROW_BYTES = 8 + 8 + TEXT_BYTES + 4 * DIMENSIONS
+# Milvus adds two integers to each row: an ID and a timestamp.
+ROW_BYTES = 4 * 8 + TEXT_BYTES + 4 * DIMENSIONS
 INDEX = "vectors"
 KEYS_PER_CLIENT = 10_000_000
 TIMEOUT = 60

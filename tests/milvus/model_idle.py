@@ -12,8 +12,10 @@ from stored import number
 from takeover import SESSION
 
 CAPACITY = (SEGMENT_MEGABYTES << 20) // ROW_BYTES
+# Quorate also bounds merges by the size in memory that data nodes report, which includes 16 bytes per string.
+MERGE_CAPACITY = (SEGMENT_MEGABYTES << 20) // (ROW_BYTES + 16)
 # The defaults of `expansionRate`, `smallProportion` and `minSegmentNumRowsToEnableIndex`, in rows.
-LARGEST, SMALL, INDEXED = 1.25 * CAPACITY, CAPACITY // 2, 1024
+LARGEST, SMALL, INDEXED = 1.25 * CAPACITY, MERGE_CAPACITY // 2, 1024
 LIVE = [SegmentState.Growing, SegmentState.Sealed, SegmentState.Flushing, SegmentState.Flushed]
 ALL_PARTITIONS = (1 << 64) - 1
 # Names the cluster that owns the bucket.
@@ -75,14 +77,23 @@ def unmerged(model, segments):
         if each.rows < SMALL:
             groups[each.partition, each.channel].append(each.rows)
     for rows in map(sorted, groups.values()):
-        if len(rows) >= 3 and rows[0] + rows[1] + rows[-1] < CAPACITY:
+        if len(rows) >= 3 and rows[0] + rows[1] + rows[-1] < MERGE_CAPACITY:
             yield f"{model.name}: small segments with {rows} rows stay unmerged"
+
+
+def backup_copies(segment):
+    """Quorate copies each deltalog that a segment has inherited into the segment's directory, for milvus-backup."""
+    for path in segment.logs:
+        if "/delta_log/" in path:
+            partition, _, name = path.rsplit("/", 2)
+            yield f"{partition}/{segment.id}/{name}"
 
 
 def file_problems(objects, segments):
     live = {path for each in segments for path in [*each.logs, *(each.index_files or [])]}
     stored = set(objects.list(objects.root)) - {f"{objects.root}/{OWNER_FILE}"}
-    for what, paths in [("belong to no live segment", stored - live), ("of live segments are missing", live - stored)]:
+    garbage = stored.difference(live, *map(backup_copies, segments))
+    for what, paths in [("belong to no live segment", garbage), ("of live segments are missing", live - stored)]:
         if paths:
             yield f"{len(paths)} files {what}, such as {sorted(paths)[:4]}"
 

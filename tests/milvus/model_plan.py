@@ -77,6 +77,10 @@ class Planner:
             ("drop_collection", self.write("upsert")),
         ]
 
+    def fragments(self):
+        """Leaves small segments that only an automatic compaction will merge."""
+        return [("create_partition", "last"), *[self.write("insert", FEW, "last"), ("flush",)] * 3]
+
     def small(self):
         last = self.random.choice([("alter", {TTL: SHORT_TTL}), self.write("upsert"), self.write("delete")])
         return [("create_collection", 1, self.index(), {}), self.write("insert"), last]
@@ -100,4 +104,6 @@ def plan(seed, faults, small_collections):
     # Faults begin when there is something to lose.
     calm = len(plans[0]) // 2
     plans[0][calm:] = planner.interleave(plans[0][calm:], breaks)
+    # The background loops must still work after the last fault.
+    plans[0] += [Step(operation, SHARED, rest) for operation, *rest in planner.fragments()]
     return plans

@@ -6,6 +6,9 @@ from collections import namedtuple
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+from pymilvus import utility
+from pymilvus.client.types import LoadState
+
 import setups
 from doctor import Doctor
 from model_client import TIMEOUT, Client
@@ -100,8 +103,9 @@ def doctor_problems(run, doctor, client):
 
 def check(run, clients, binary):
     def comparison(model):
-        # First as it is loaded, and then from its files.
-        for _ in range(2):
+        # A loaded collection is read as it is, and then again from its files.
+        is_released = run.retry(utility.load_state, model.name, timeout=TIMEOUT) == LoadState.NotLoad
+        for _ in range(1 if is_released else 2):
             for number in model.rows:
                 clients[number].compare(model)
             clients[0].release(model)

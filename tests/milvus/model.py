@@ -15,7 +15,7 @@ from model_client import TIMEOUT, Client
 from model_faults import OF_CLUSTER, OF_STANDALONE, Faults
 from model_idle import idle_problems, unflushed
 from model_plan import CLIENTS, plan
-from model_rows import TTL
+from model_rows import AUTO_COMPACTION, TTL
 from model_run import Run
 from objects import Bucket
 from slow_bucket import SlowBucket
@@ -77,25 +77,28 @@ def for_all_collections(run, function):
         list(pool.map(function, run.models.values()))
 
 
-def has_outdated_ttl(run, model):
+def has_outdated_properties(run, model):
     """RootCoord 2.3.5 loses a collection's last alteration when it restarts."""
     served = run.retry(model.collection.describe, TIMEOUT)["properties"]
-    return str(served.get(TTL)) != str(model.properties.get(TTL))
+    defaults = {TTL: 0, AUTO_COMPACTION: "true"}.items()
+    return any(str(served.get(key, value)) != str(model.properties.get(key, value)) for key, value in defaults)
 
 
 def doctor_problems(run, doctor, client):
-    """The doctor may only report TTLs that RootCoord has lost, and nothing once they are set again."""
-    outdated = [model for model in run.models.values() if has_outdated_ttl(run, model)]
+    """The doctor must report only the properties that RootCoord has lost, and nothing once they are set again."""
+    outdated = [model for model in run.models.values() if has_outdated_properties(run, model)]
     if outdated:
         report = doctor.run()
-        run.log(f"RootCoord has outdated TTLs for {[model.name for model in outdated]}; the doctor: {report}")
+        run.log(f"RootCoord has outdated properties for {[model.name for model in outdated]}; the doctor: {report}")
         names = {str(name) for model in outdated for name in (model.name, model.id)}
+        if not report.findings:
+            yield "the doctor misses outdated properties"
         for finding in report.findings:
             is_true = all(names & set(re.findall(r"\w+", example)) for example in finding["examples"])
             if finding["check"] != "properties-differ" or not is_true:
                 yield f"the doctor reports {finding['check']}: {finding['examples']}"
         for model in outdated:
-            client.alter(model, {TTL: model.properties[TTL]})
+            client.alter(model, dict(model.properties))
     report = doctor.run()
     if not report.has_only({}):
         yield f"the doctor is not silent: {report}"

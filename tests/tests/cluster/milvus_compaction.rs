@@ -361,7 +361,7 @@ async fn a_dropped_collection_leaves_no_unrecorded_file() {
         std::fs::write(directory.join("7"), "deletes").unwrap();
         directory.join("7")
     });
-    cluster.json(&["gc", "adopt", "--force"]).await;
+    cluster.json(&["gc", "adopt"]).await;
     let (key, _) = record(COLLECTION, (1, "docs"), 0, &[]);
     milvus.put(&key, "\u{26fc}", 0).await;
     cluster

@@ -130,6 +130,8 @@ pub struct StoredObjects {
     folder: Option<PathBuf>,
     timeout: Duration,
     marker: OwnerMarker,
+    /// Held while the store's time is read, because each reading deletes the same object.
+    clock: tokio::sync::Mutex<()>,
 }
 
 impl StoredObjects {
@@ -141,6 +143,7 @@ impl StoredObjects {
         let (store, root) = config.open()?;
         let folder = config.folder();
         Ok(Self {
+            clock: tokio::sync::Mutex::default(),
             marker: OwnerMarker::new(store.clone(), &root, folder.clone()),
             store,
             root,
@@ -337,6 +340,7 @@ impl Objects for StoredObjects {
     }
 
     async fn now_ms(&self) -> Result<u64, ObjectsError> {
+        let _single = self.clock.lock().await;
         if let Some(folder) = &self.folder {
             let written = time_by(folder.join(CLOCK));
             let looking = async { written.await.map_err(causes) };

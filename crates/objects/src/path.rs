@@ -26,6 +26,9 @@ pub const COLUMN_STATS_FIELD: i64 = 0;
 /// The folders below the root that hold log files, index files and centroids.
 pub const FOLDERS: [&str; 6] = [INSERT, STATS, DELTA, BM25, index::FOLDER, centroids::FOLDER];
 
+/// Where Milvus's data nodes write under IDs from RootCoord.
+pub const BINLOG_DIRECTORIES: [&str; 3] = [INSERT, STATS, DELTA];
+
 /// Whether a name is that of an unfinished file, which a local store renames at the end.
 pub fn is_half_written(path: &str) -> bool {
     path.rsplit('/')

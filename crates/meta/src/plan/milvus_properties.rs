@@ -102,10 +102,33 @@ pub fn is_shorter(ttl: u64, other: u64) -> bool {
 pub enum Evidence {
     /// The collection was never altered, so the key is correct.
     Unaltered,
-    /// The RootCoord process that executed the last alteration serves these.
-    Served(Properties),
+    /// The RootCoord process that executed the last alteration is running.
+    Served {
+        /// The properties that it serves.
+        properties: Properties,
+        /// It has had another TTL before, so the user has set this one last.
+        is_ttl_altered: bool,
+    },
     /// RootCoord has stopped since the last alteration, and has lost it.
     Lost,
+}
+
+impl Evidence {
+    /// What it proves that RootCoord serves these properties. Its key has `stored`, and the running process has written
+    /// the versions in `written`. Each version has the properties from before an alteration.
+    pub fn of_served(properties: Properties, stored: &Properties, written: &[Properties]) -> Self {
+        if written.is_empty() && properties == *stored {
+            return Self::Lost;
+        }
+        let is_ttl_altered = written
+            .iter()
+            .chain([stored])
+            .any(|it| it.ttl != properties.ttl);
+        Self::Served {
+            properties,
+            is_ttl_altered,
+        }
+    }
 }
 
 fn property(value: Option<&String>, source: PropertySource) -> MilvusProperty {
@@ -145,13 +168,18 @@ pub fn after_reading(
 ) -> MilvusProperties {
     let (read, source) = match evidence {
         Evidence::Unaltered => (stored, PropertySource::Creation),
-        Evidence::Served(served) => (served, PropertySource::RootCoord),
+        Evidence::Served { properties, .. } => (properties, PropertySource::RootCoord),
         Evidence::Lost => (stored, PropertySource::Unconfirmed),
     };
     let (old, new) = (ttl_seconds(row), read.ttl_seconds(default));
     let is_upgraded = row.milvus.is_some() && row.milvus_properties.is_none();
-    // The key is one alteration behind, so a difference is what that alteration has set.
-    let missed_raise = read.ttl != stored.ttl && is_shorter(old, new);
+    let missed_raise = matches!(
+        evidence,
+        Evidence::Served {
+            is_ttl_altered: true,
+            ..
+        }
+    ) && is_shorter(old, new);
     let known = row.milvus_properties.clone().unwrap_or_default();
     let ttl = match known.ttl {
         Some(ttl) if !missed_raise => ttl,

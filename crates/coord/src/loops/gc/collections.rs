@@ -8,6 +8,7 @@ use quorate_meta::model::channel::belongs_to_served_milvus;
 use quorate_meta::pb::Remains;
 use quorate_meta::plan::gc::is_tolerance_over;
 use quorate_meta::{CollectionId, State, Ts, pb};
+use quorate_objects::path::BINLOG_DIRECTORIES;
 
 use super::object_name::ObjectName;
 use super::{Gc, GcTotals};
@@ -15,8 +16,6 @@ use crate::error::Result;
 
 /// Collections removed by one command.
 const SLICE: usize = 1000;
-/// Where Milvus's data nodes write under IDs from RootCoord.
-const BINLOG_DIRECTORIES: [&str; 3] = ["insert_log", "stats_log", "delta_log"];
 
 /// Removes the records. With Milvus, it first deletes their directories: data nodes write files there that are never
 /// recorded, and without the collection's record the orphan scan would attribute them to another cluster.

@@ -49,8 +49,7 @@ impl Mover<'_> {
         match step {
             MilvusMoveStep::Begin => {
                 // A dry run can be the last step before RootCoord stops and loses its altered properties.
-                let mut records = Records::new(self.coordinator, &self.keys);
-                records.refresh(self.coordinator).await?;
+                let records = Records::read(self.coordinator).await?;
                 self.coordinator
                     .gather_evidence(self.scope, &records)
                     .await?;
@@ -108,8 +107,7 @@ impl Mover<'_> {
             try_join_all(proposed).await?;
         }
         // Before any loop runs: a collection may forbid automatic compaction.
-        let mut records = Records::new(self.coordinator, &self.keys);
-        records.refresh(self.coordinator).await?;
+        let records = Records::read(self.coordinator).await?;
         self.coordinator
             .sync_collections(self.scope, &records)
             .await?;

@@ -62,13 +62,15 @@ impl Coordinator {
     /// No quorum, or leadership is gone.
     pub(crate) async fn sync_collections(&self, scope: &Scope, records: &Records) -> Result<()> {
         self.gather_evidence(scope, records).await?;
-        for (id, record) in records.all_live() {
+        let ids: Vec<i64> = self.state().collections().map(|row| row.id).collect();
+        for id in ids {
+            let record = records.live(id);
             let row = self.state().live_collection(CollectionId(id)).cloned();
             let Some(row) = row.filter(|row| belongs_to_root_coord(row)) else {
                 continue;
             };
             let mut synced = self.sync_properties(scope, &row, record).await;
-            let sync = changes(&self.state(), &row, &record.sync);
+            let sync = record.and_then(|it| changes(&self.state(), &row, &it.sync));
             if let Some(sync) = sync {
                 let named = scope.propose_fenced(Command::SyncCollection(sync)).await;
                 synced = synced.and(named.map(drop));

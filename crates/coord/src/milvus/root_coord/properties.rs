@@ -41,27 +41,18 @@ impl Coordinator {
             let history = record
                 .key
                 .replacen(&keys.key(""), &keys.below(table::HISTORY), 1);
-            let evidence = match was_altered(&keys_below(self, history + "_ts").await?) {
+            let versions = keys_below(self, history + "_ts").await?;
+            let evidence = match was_altered(&versions) {
                 false => Evidence::Unaltered,
                 true if !responds => continue,
-                true => match self
-                    .root_coord_session()
-                    .await
-                    .map_err(ApiError::NotReady)?
-                {
-                    None => Evidence::Lost,
-                    Some((address, since)) => match self.served_properties(&address, id).await {
-                        Ok(served) if since < record.revision || served != record.properties => {
-                            Evidence::Served(served)
-                        }
-                        Ok(_) => Evidence::Lost,
-                        Err(RootCoordError::NoCollection) => continue,
-                        Err(error) => {
-                            tracing::info!(collection = id, %error, "failed to read collection properties; will retry");
-                            responds = false;
-                            continue;
-                        }
-                    },
+                true => match self.evidence_of_altered(id, record, &versions).await? {
+                    Ok(evidence) => evidence,
+                    Err(RootCoordError::NoCollection) => continue,
+                    Err(error) => {
+                        tracing::info!(collection = id, %error, "failed to read collection properties; will retry");
+                        responds = false;
+                        continue;
+                    }
                 },
             };
             scope
@@ -70,6 +61,30 @@ impl Coordinator {
                 .insert(id, (record.revision, evidence));
         }
         Ok(())
+    }
+
+    /// Asks RootCoord about an altered collection. The session is read each time, because RootCoord may have restarted.
+    async fn evidence_of_altered(
+        &self,
+        id: i64,
+        record: &LiveRecord,
+        versions: &[KeyValue],
+    ) -> Result<std::result::Result<Evidence, RootCoordError>> {
+        let Some((address, since)) = self
+            .root_coord_session()
+            .await
+            .map_err(ApiError::NotReady)?
+        else {
+            return Ok(Ok(Evidence::Lost));
+        };
+        let written: Vec<Properties> = versions
+            .iter()
+            .filter(|kv| since < kv.mod_revision)
+            .filter_map(|kv| CollectionInfo::decode(&kv.value[..]).ok())
+            .map(|info| properties_in(&info.properties))
+            .collect();
+        let served = self.served_properties(&address, id).await;
+        Ok(served.map(|served| Evidence::of_served(served, &record.properties, &written)))
     }
 
     /// The properties that RootCoord has in memory, which clients see.
@@ -84,17 +99,17 @@ impl Coordinator {
         Ok(properties_in(&described.await?.properties))
     }
 
-    /// Applies the evidence and `common.entityExpiration` to a collection.
+    /// Applies the evidence and `common.entityExpiration` to a collection. The latter also applies without a record.
     pub(super) async fn sync_properties(
         &self,
         scope: &Scope,
         row: &pb::CollectionRow,
-        record: &LiveRecord,
+        record: Option<&LiveRecord>,
     ) -> Result<()> {
         let default = self.settings().mode.default_ttl();
         let known = row.milvus_properties.clone().unwrap_or_default();
-        let properties = match scope.property_evidence.lock().get(&row.id) {
-            Some((revision, evidence)) if *revision == record.revision => {
+        let properties = match record.zip(scope.property_evidence.lock().get(&row.id)) {
+            Some((record, (revision, evidence))) if *revision == record.revision => {
                 after_reading(row, &record.properties, evidence, default)
             }
             _ => known.clone(),
@@ -105,20 +120,23 @@ impl Coordinator {
             return Ok(());
         }
         // RootCoord writes the key before it broadcasts. So if the key is unchanged, `row` is not newer than the evidence.
-        let request = RangeRequest {
-            key: record.key.clone().into(),
-            ..Default::default()
-        };
-        let current = self.etcd.range(request).await?.kvs;
-        if current
-            .first()
-            .is_some_and(|kv| kv.mod_revision == record.revision)
-        {
-            scope
-                .propose_fenced(self.set_properties(row, properties))
-                .await?;
+        if let Some(record) = record {
+            let request = RangeRequest {
+                key: record.key.clone().into(),
+                ..Default::default()
+            };
+            let current = self.etcd.range(request).await?.kvs;
+            if current
+                .first()
+                .is_none_or(|kv| kv.mod_revision != record.revision)
+            {
+                return Ok(());
+            }
         }
-        Ok(())
+        scope
+            .propose_fenced(self.set_properties(row, properties))
+            .await
+            .map(drop)
     }
 }
 

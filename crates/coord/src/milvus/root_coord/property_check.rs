@@ -3,16 +3,17 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorate_meta::model::channel::belongs_to_root_coord;
 use quorate_meta::pb::{CollectionRow, PropertySource};
 use quorate_meta::plan::expiry::{TTL, format_ttl, ttl_seconds};
 use quorate_meta::plan::milvus_properties::{
     AUTO_COMPACTION, Properties, is_auto_compaction_disabled, is_shorter, ttl_source,
 };
 
+use super::records::Record;
 use super::{Records, RootCoordError};
 use crate::coordinator::Coordinator;
 use crate::error::Result;
-use crate::milvus::MilvusKeys;
 use crate::milvus::stored::PropertyReport;
 
 /// Time for an alteration that is in progress to reach the DataCoord.
@@ -25,23 +26,26 @@ impl Coordinator {
     /// Asks RootCoord for the properties of every collection. Without a response, it uses the keys, from which RootCoord
     /// will start.
     async fn properties_in_milvus(&self) -> Result<InMilvus> {
-        let mut records = Records::new(self, &MilvusKeys::new(self.settings().mode.root_path()));
-        records.refresh(self).await?;
+        let records = Records::read(self).await?;
         let rows: Vec<Arc<CollectionRow>> = self.state().collections().cloned().collect();
         let mut address = self.root_coord_address().await;
         let mut found = Vec::new();
         for row in rows {
-            let Some(mut properties) = records.live(row.id).map(|it| it.properties.clone()) else {
+            if row.dropped_at != 0
+                || !belongs_to_root_coord(&row)
+                || records.get(row.id) == Some(&Record::Dropped)
+            {
                 continue;
-            };
+            }
+            let mut properties = records.live(row.id).map(|it| it.properties.clone());
             if let Ok(at) = &address {
                 match self.served_properties(at, row.id).await {
-                    Ok(served) => properties = served,
+                    Ok(served) => properties = Some(served),
                     Err(RootCoordError::NoCollection) => continue,
                     Err(error) => address = Err(error.to_string()),
                 }
             }
-            found.push((row, properties));
+            found.extend(properties.map(|it| (row, it)));
         }
         let problem = address.err().filter(|_| !found.is_empty());
         Ok((found, problem))

@@ -68,6 +68,19 @@ impl Records {
         }
     }
 
+    /// Reads all records once.
+    ///
+    /// # Errors
+    /// The keys cannot be read now.
+    pub async fn read(coordinator: &Coordinator) -> EtcdResult<Self> {
+        let mut records = Self::new(
+            coordinator,
+            &MilvusKeys::new(coordinator.settings().mode.root_path()),
+        );
+        records.refresh(coordinator).await?;
+        Ok(records)
+    }
+
     /// Reads the tables that have changed. Returns whether any has.
     ///
     /// # Errors

@@ -51,17 +51,29 @@ fn only_a_positive_whole_number_lets_rows_expire() {
 #[test]
 fn reading_root_coord_never_shortens_a_ttl_that_may_be_newer() {
     use Evidence::{Lost, Unaltered};
-    let served = |value| Evidence::Served(ttl(value));
+    let served = |stored, value| Evidence::of_served(ttl(value), &ttl(stored), &[ttl(stored)]);
     let new = CollectionRow::default;
     for (case, row, stored, evidence, expected) in [
         ("creation", new(), "10", Unaltered, 10),
-        ("takeover", new(), "10", served("99"), 99),
-        ("takeover, lowered", new(), "99", served("10"), 10),
+        ("takeover", new(), "10", served("10", "99"), 99),
+        ("takeover, lowered", new(), "99", served("99", "10"), 10),
         ("takeover after a restart", new(), "10", Lost, 0),
         ("upgrade", upgraded(10), "10", Unaltered, 10),
-        ("upgrade, raised", upgraded(10), "10", served("99"), 99),
-        ("upgrade, lowered", upgraded(99), "99", served("10"), 99),
-        ("upgrade, set later", upgraded(0), "0", served("10"), 0),
+        (
+            "upgrade, raised",
+            upgraded(10),
+            "10",
+            served("10", "99"),
+            99,
+        ),
+        (
+            "upgrade, lowered",
+            upgraded(99),
+            "99",
+            served("99", "10"),
+            99,
+        ),
+        ("upgrade, set later", upgraded(0), "0", served("0", "10"), 0),
         ("upgrade after a restart", upgraded(10), "10", Lost, 0),
         ("broadcast came first", altered(99), "10", Unaltered, 99),
         ("restart, raised", altered(99), "10", Lost, 99),
@@ -70,12 +82,25 @@ fn reading_root_coord_never_shortens_a_ttl_that_may_be_newer() {
             "restart, then another property",
             altered(10),
             "99",
-            served("99"),
+            served("99", "99"),
             10,
         ),
-        ("missed raise", altered(10), "10", served("99"), 99),
-        ("missed removal", altered(10), "10", served("0"), 0),
-        ("missed reduction", altered(99), "99", served("10"), 99),
+        ("missed raise", altered(10), "10", served("10", "99"), 99),
+        (
+            "missed raise, then another property",
+            altered(10),
+            "99",
+            Evidence::of_served(ttl("99"), &ttl("99"), &[ttl("10"), ttl("99")]),
+            99,
+        ),
+        ("missed removal", altered(10), "10", served("10", "0"), 0),
+        (
+            "missed reduction",
+            altered(99),
+            "99",
+            served("99", "10"),
+            99,
+        ),
     ] {
         let properties = after_reading(&row, &ttl(stored), &evidence, 5);
         assert_eq!(effective_ttl(&row, &properties, 5), expected, "{case}");

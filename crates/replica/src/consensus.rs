@@ -7,6 +7,7 @@ mod member_calls;
 mod members;
 mod start;
 mod status;
+mod transfer;
 mod upkeep;
 
 use std::pin::{Pin, pin};
@@ -343,39 +344,6 @@ impl Consensus {
                 GivenUp::TimedOut => format!("no quorum responded within {timeout:?}"),
                 GivenUp::InVain => "this replica has lost its quorum".to_owned(),
             })
-    }
-
-    /// The other voter whose log is longest, if this replica leads and there is one.
-    pub fn successor(&self) -> Option<MemberId> {
-        let metrics = self.metrics();
-        let own = *self.raft.node_id();
-        let voters: Vec<MemberId> = metrics.membership_config.membership().voter_ids().collect();
-        metrics
-            .replication?
-            .into_iter()
-            .filter(|(id, _)| *id != own && voters.contains(id))
-            .max_by_key(|(id, matched)| {
-                let index = matched.as_ref().map_or(0, |log_id| log_id.index);
-                (index, std::cmp::Reverse(*id))
-            })
-            .map(|(id, _)| id)
-    }
-
-    /// Says why this replica is about to hand leadership over: "it …".
-    pub fn explain_handover(&self, reason: &str) {
-        self.handovers.set_own(reason);
-    }
-
-    /// Why the leader before `term` handed over; `None`: it did not, as far as this replica knows.
-    pub fn handover_before(&self, term: u64) -> Option<String> {
-        self.handovers.before(term)
-    }
-
-    /// Hands leadership to the [`successor`](Self::successor), if there is one.
-    pub async fn transfer_to_successor(&self) -> Option<MemberId> {
-        let target = self.successor()?;
-        self.raft.trigger().transfer_leader(target).await.ok()?;
-        Some(target)
     }
 }
 

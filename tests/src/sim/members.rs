@@ -81,11 +81,9 @@ async fn settle(cluster: &Cluster, next: impl Fn(&Consensus, &MembershipView) ->
             }
             Step::HandOver => {
                 if let Some(successor) = consensus.successor()
-                    && let Ok(term) = consensus.stop_serving()
+                    && consensus.stop_serving().is_ok()
                 {
-                    let _ = consensus
-                        .transfer_leadership(term, successor, PATIENCE)
-                        .await;
+                    let _ = consensus.transfer_leadership(successor).await;
                 }
             }
         }

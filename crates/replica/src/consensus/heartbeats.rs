@@ -13,6 +13,8 @@ use futures::stream::FuturesUnordered;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::raft::{AppendEntriesRequest, StreamAppendError};
 use openraft::vote::RaftLeaderId;
+use parking_lot::Mutex;
+use quorate_planted::planted;
 use quorate_raft_store::{MemberId, TypeConfig, codec};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until, timeout};
@@ -34,7 +36,8 @@ const PAUSE_TIMEOUTS: u32 = 2;
 pub(super) struct Heartbeats {
     wanted: Notify,
     are_paused: AtomicBool,
-    is_muted: AtomicBool,
+    /// The last term in which this replica has named a successor, and that member.
+    successor: Mutex<Option<(u64, MemberId)>>,
 }
 
 impl Heartbeats {
@@ -48,9 +51,13 @@ impl Heartbeats {
         self.are_paused.load(Ordering::Relaxed)
     }
 
-    /// Stops or resumes heartbeats, whether or not there is a quorum.
-    pub(super) fn mute(&self, is_muted: bool) {
-        self.is_muted.store(is_muted, Ordering::Relaxed);
+    /// Stops heartbeats for the rest of `term`.
+    pub(super) fn end(&self, term: u64, successor: MemberId) {
+        if !planted("endless-transfer") {
+            let mut named = self.successor.lock();
+            *named = (*named).max(Some((term, successor)));
+            self.wanted.notify_one();
+        }
     }
 }
 
@@ -97,6 +104,10 @@ impl Consensus {
         let (mut next_round, mut lost_at) = (Instant::now(), None);
         let mut timer = std::pin::pin!(sleep_until(next_round));
         while self.leading_term() == Some(term) {
+            let named = *self.heartbeats.successor.lock();
+            if let Some((_, successor)) = named.filter(|(of, _)| *of == term) {
+                return self.end_term(term, successor).await;
+            }
             let (now, timing) = (Instant::now(), self.timing());
             if now >= next_round {
                 next_round = now + timing.heartbeat;
@@ -165,7 +176,6 @@ impl Consensus {
         let pauses = lost_at.is_some_and(|at| (at.elapsed().as_nanos() / phase).is_multiple_of(2));
         // Members that are down hear nothing anyway, and should find the leader as soon as they are back.
         let pauses = pauses && !self.is_quorum_down();
-        let pauses = pauses || self.heartbeats.is_muted.load(Ordering::Relaxed);
         self.heartbeats.are_paused.store(pauses, Ordering::Relaxed);
         pauses
     }

@@ -1,7 +1,6 @@
 //! Raft membership and membership changes.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use openraft::async_runtime::watch::WatchReceiver;
@@ -321,67 +320,6 @@ impl Consensus {
             voters.len(),
             lagging.collect::<Vec<_>>().join(", ")
         ))
-    }
-
-    /// Stops serving in the term that this replica leads, which it returns. It answers nothing from memory any more, as
-    /// if its lease had ended, because a successor that it hands over to does not wait for that lease.
-    ///
-    /// # Errors
-    /// This replica does not lead.
-    pub fn stop_serving(&self) -> Result<u64> {
-        let term = self
-            .leading_term()
-            .ok_or_else(|| ConsensusError::NotLeader {
-                hint: self.leader().map(|(_, member)| member.client_addr),
-            })?;
-        self.resigned.store(term, Ordering::Release);
-        Ok(term)
-    }
-
-    /// Serves again after [`stop_serving`](Self::stop_serving). Allowed only while no successor was named.
-    pub fn serve_again(&self) {
-        self.resigned.store(0, Ordering::Release);
-    }
-
-    /// Hands leadership of `term` to a voter, and waits until it leads. `stop_serving` comes first.
-    ///
-    /// # Errors
-    /// `NotReady`: it does not lead in time. The voters then elect a leader.
-    pub async fn transfer_leadership(
-        &self,
-        term: u64,
-        target: MemberId,
-        timeout: Duration,
-    ) -> Result<()> {
-        let stop = |fatal| ConsensusError::NotReady(stopped(&fatal));
-        self.raft
-            .trigger()
-            .transfer_leader(target)
-            .await
-            .map_err(stop)?;
-        let wait = self.raft.wait(Some(timeout));
-        let handed = wait.metrics(
-            |metrics| metrics.current_leader == Some(target),
-            "leadership handed over",
-        );
-        if handed.await.is_ok() {
-            return Ok(());
-        }
-        if self.leading_term() == Some(term) {
-            // This replica still leads, but no longer serves. Without heartbeats the voters elect another leader.
-            self.heartbeats.mute(true);
-            let wait = self.raft.wait(Some(timeout));
-            let _ended = wait
-                .metrics(
-                    |metrics| metrics.current_leader != Some(metrics.id),
-                    "leadership ended",
-                )
-                .await;
-            self.heartbeats.mute(false);
-        }
-        Err(ConsensusError::NotReady(format!(
-            "node {target} did not take over leadership within {timeout:?}; `quorate status` shows the current leader"
-        )))
     }
 }
 

@@ -33,8 +33,6 @@ const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long a member has to respond before it counts as down.
 const UP_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long the successor may take to become the leader.
-const HANDOVER_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long the leader waits for its loops to exit before it transfers leadership.
 const QUIET_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a change waits for another one to finish.
@@ -597,7 +595,7 @@ async fn step_down(replica: &Replica, target: MemberId) -> GrpcResult<()> {
         .wait_caught_up(target, CATCH_UP_TIMEOUT)
         .await
         .map_err(behind)?;
-    let term = consensus.stop_serving().map_err(to_status)?;
+    consensus.stop_serving().map_err(to_status)?;
     // A transfer to a voter that is behind would fail and leave the cluster leaderless for a while. So wait for the
     // leader's loops to exit, and then for the target to receive everything that they proposed.
     let quiet = async {
@@ -611,9 +609,7 @@ async fn step_down(replica: &Replica, target: MemberId) -> GrpcResult<()> {
         consensus.serve_again();
         return Err(behind(progress));
     }
-    let handed = consensus
-        .transfer_leadership(term, target, HANDOVER_TIMEOUT)
-        .await;
+    let handed = consensus.transfer_leadership(target).await;
     handed.map_err(to_status)?;
     tracing::info!(target = target.0, "leadership transferred");
     Ok(())

@@ -11,7 +11,7 @@ use openraft::async_runtime::watch::WatchReceiver;
 use openraft::error::Fatal;
 use openraft::raft::{VoteRequest, VoteResponse};
 use openraft::vote::RaftLeaderId;
-use quorate_raft_store::{LogId, TypeConfig, Vote, codec};
+use quorate_raft_store::{LogId, MemberId, TypeConfig, Vote, codec};
 use tokio::time::{Instant, timeout};
 
 use super::{Consensus, jitter};
@@ -75,7 +75,7 @@ impl Consensus {
     }
 
     /// This replica's vote and its last log entry.
-    async fn position(&self) -> Result<(Vote, Option<LogId>)> {
+    pub(in crate::consensus) async fn position(&self) -> Result<(Vote, Option<LogId>)> {
         self.raft
             .with_raft_state(|state| (*state.vote_ref(), state.log_ids.last().copied()))
             .await
@@ -189,6 +189,28 @@ impl Consensus {
             self.election.wake.notify_one();
         }
         Ok(response)
+    }
+
+    /// Ends this replica's leadership of `term`, and lets it campaign at once. A leader of openraft cannot campaign, so
+    /// it reserves its next vote for `successor`, which still needs a sufficient log to receive that vote.
+    pub(in crate::consensus) async fn step_down(
+        &self,
+        term: u64,
+        successor: MemberId,
+    ) -> Result<()> {
+        let (vote, last) = self.position().await?;
+        if vote.leader_id.term() == term {
+            let next = Vote::new(term + 1, successor);
+            self.store_vote(Request::new(next, last), vote).await?;
+            // Until the metrics have the new vote, each tick restarts the timer.
+            let wait = self.raft.wait(Some(ROUND_MAX));
+            let _ = wait.metrics(|it| it.vote != vote, "the new vote").await;
+            let mut state = self.election.state.lock();
+            if state.observe(next) || state.vote == next {
+                state.timer.give_up();
+            }
+        }
+        Ok(())
     }
 
     /// Lets openraft decide on a vote, by term and log alone: a transfer from the `current` vote bypasses its vote

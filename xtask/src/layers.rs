@@ -99,6 +99,18 @@ const ALLOWED: &[(&str, &[&str])] = &[
         ],
     ),
     (
+        "quorate-membership",
+        &[
+            "quorate-leadership",
+            "quorate-meta",
+            "quorate-planted",
+            "quorate-raft-store",
+            "quorate-replica",
+            "quorate-rpc",
+            "quorate-runtime",
+        ],
+    ),
+    (
         "quorate-coord",
         &[
             "quorate-admin",
@@ -123,6 +135,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "quorate-etcd",
             "quorate-etcd-server",
             "quorate-leadership",
+            "quorate-membership",
             "quorate-meta",
             "quorate-objects",
             "quorate-planted",
@@ -171,6 +184,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "quorate-index",
             "quorate-ingest",
             "quorate-local-cluster",
+            "quorate-membership",
             "quorate-meta",
             "quorate-objects",
             "quorate-raft-store",
@@ -216,6 +230,7 @@ const UNREACHABLE: &[(&str, &[&str])] = &[
     ("quorate-admin", &["quorate-coord"]),
     ("quorate-backup", &["quorate-coord"]),
     ("quorate-coord", &["quorate-backup"]),
+    ("quorate-membership", &["quorate-coord", "quorate-server"]),
     ("quorate-server", FILE_FORMATS),
 ];
 

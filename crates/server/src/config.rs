@@ -50,9 +50,10 @@ pub use disk::DiskConfig;
 pub use error::{ConfigError, Origin};
 pub use file_kind::FileKind;
 pub use keys::{KEYS, Key, TakesEffect, milvus_keys};
+pub use quorate_membership::Url;
 pub use running::{Changed, Running, Source};
 pub use source::{Loaded, Override, Setting, Unused, load, read};
-pub use url::{ListenUrl, Socket, Url};
+pub use url::{ListenUrl, Socket};
 pub use variables::{is_stand_in, variable};
 
 /// Upper bound of `quorate.etcd.requestBytesMax`: a request becomes one Raft log entry, and stays in the MVCC history.

@@ -8,10 +8,11 @@ use super::{Finding, Tree, wording};
 use crate::lexer::{Kind, tokenize};
 
 /// Crates whose comments must have none of the phrases.
-const CLEAN: [&str; 4] = [
+const CLEAN: [&str; 5] = [
     "crates/admin",
     "crates/backup",
     "crates/leadership",
+    "crates/membership",
     "crates/server",
 ];
 /// Has a line `DIRECTORY COUNT` for each directory whose count is not zero.

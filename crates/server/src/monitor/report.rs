@@ -8,6 +8,7 @@
 use std::time::Duration;
 
 use quorate_admin::alarm::Alarm;
+pub(crate) use quorate_membership::Condition;
 use quorate_rpc::health::ProbeReport;
 
 /// How long after its start a replica may look for the leader before that counts as a fault.
@@ -35,46 +36,6 @@ pub struct Facts {
     pub stalled: bool,
     /// Why the replica cannot send requests to the leader, although it receives the leader's messages.
     pub leader_problem: Option<String>,
-}
-
-/// Whether a replica serves requests, and if not, why.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Condition {
-    /// The replica serves requests or forwards them to the leader.
-    Ready,
-    /// The replica is shutting down. It still serves requests until the others can continue without it.
-    Stopping,
-    /// The replica belongs to no cluster.
-    WaitingForInit,
-    /// The replica has just started and is looking for the leader.
-    Starting,
-    /// Too few voters respond to elect a leader.
-    NoQuorum,
-    /// There is no active leader, although a quorum responds.
-    NoLeader,
-    /// There is a leader, but this replica cannot forward requests to it.
-    LeaderUnreachable,
-    /// The replica is still applying entries that were committed while it was down.
-    CatchingUp,
-    /// There is a leader, but no majority writes its entries, so no write is acknowledged.
-    Stalled,
-}
-
-impl Condition {
-    /// The name in the status and in probe responses.
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::Ready => "ready",
-            Self::Stopping => "stopping",
-            Self::WaitingForInit => "waiting-for-init",
-            Self::Starting => "starting",
-            Self::NoQuorum => "no-quorum",
-            Self::NoLeader => "no-leader",
-            Self::LeaderUnreachable => "leader-unreachable",
-            Self::CatchingUp => "catching-up",
-            Self::Stalled => "stalled",
-        }
-    }
 }
 
 /// The health of a replica.

@@ -39,7 +39,7 @@ fn urls(given: &Given, flag: &str, default: &str) -> Result<Vec<Url>> {
 /// The distinct sockets of these URLs: `localhost` and 127.0.0.1 are often both listed.
 fn sockets(flag: &str, urls: &[Url]) -> Result<BTreeSet<ListenUrl>> {
     urls.iter()
-        .map(|url| url.listen().map_err(in_flag(flag)))
+        .map(|url| ListenUrl::of(url).map_err(in_flag(flag)))
         .collect()
 }
 

@@ -222,9 +222,9 @@ alike() {
     sed -E -e '/^\{"level":"warn"/d' -e 's/, "/,"/g' \
         -e 's/^\{"error":(".*"),"message":\1,"code":([0-9]+)\}$/{"code":\2,"message":\1}/' \
         -e 's/127\.[0-9]+\.[0-9]+\.[0-9]+:[0-9]+/ADDRESS/g' \
-        -e 's/\b[0-9a-f]{14,16}\b/ID/g' \
         -e 's/"(cluster_id|member_id|raft_term)":[0-9]+/"\1":N/g' \
         -e 's/"(ClusterID|MemberID|RaftTerm)" : [0-9]+/"\1" : N/' \
+        -e 's/\b[0-9a-f]{10,16}\b/ID/g' \
         -e 's/took = [^ ]+/took = TIME/' -e 's/remaining\([0-9]+s\)/remaining(TIME)/' \
         -e 's/^ADDRESS, [0-9]+, /ADDRESS, ID, /' -e 's/^[0-9]+, started/ID, started/' -e 's#https://ADDRESS#http://ADDRESS#' \
         -e 's/^(ADDRESS, ID), [0-9.]+, [^,]+, (true|false), (true|false), [0-9]+, [0-9]+, [0-9]+,/\1, RELEASE, SIZE, \2, \3, N, N, N,/' \
@@ -263,7 +263,6 @@ users() {
     ctl auth status
     ctl auth enable
     ctl user add root:secret
-    ctl auth enable
     ctl user grant-role root root
     ctl user add app:one
     ctl user add app:again
@@ -298,6 +297,7 @@ users() {
     ctl --user=app:two get app/key
     ctl "$root" auth status
     ctl "$root" auth disable
+    until_true "all members have disabled authentication" none_needs_user
     for user in app nobody root app; do ctl user delete "$user"; done
     ctl role delete app
 }
@@ -306,6 +306,13 @@ all_need_user() {
     local endpoint
     for endpoint in ${ETCDCTL_ENDPOINTS//,/ }; do
         ! ETCDCTL_ENDPOINTS=$endpoint "$ETCDCTL" get a || return 1
+    done
+}
+
+none_needs_user() {
+    local endpoint
+    for endpoint in ${ETCDCTL_ENDPOINTS//,/ }; do
+        ETCDCTL_ENDPOINTS=$endpoint "$ETCDCTL" get a || return 1
     done
 }
 

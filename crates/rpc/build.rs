@@ -121,6 +121,9 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         // The command line prints these as they are.
         .type_attribute(".quorate.keys", "#[derive(serde::Serialize)]")
         .type_attribute(".quorate.doctor", "#[derive(serde::Serialize)]")
+        .type_attribute("ClusterVerdict", "#[derive(serde::Serialize)]")
+        .type_attribute("v1.ClusterOrigin", "#[derive(serde::Serialize)]")
+        .type_attribute("admin.v1.Port", "#[derive(serde::Serialize)]")
         .bytes(".quorate.peer")
         .bytes(".quorate.admin.v1.SaveSnapshotResponse")
         .bytes(".v3lockpb")

@@ -191,7 +191,7 @@ def fail_over(browser, replicas, args):
     page.go(f"http://{leader}/#/")
     page.until_text("Healthy")
     os.kill(replicas.pop(leader), signal.SIGKILL)
-    page.until_text("is unreachable. Restart it")
+    page.until_text("is not responding")
     page.until_text(f"because {leader} was unavailable")
     page.until_text("If one more replica fails, writes stop.")
     page.until("the time line shows who is away", "document.querySelector('.lanes .away') !== null")

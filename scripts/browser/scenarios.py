@@ -173,19 +173,46 @@ def frozen_replicas(page: Page, cluster: Cluster) -> None:
     until_tile(page, "Replicas", "3 of 3")
 
 
+def partition(page: Page, cluster: Cluster) -> None:
+    """a replica that its peers cannot reach is no outage, and the broken links are shown"""
+    until_tile(page, "Replicas", "3 of 3")
+    unreachable = (f"--set=quorate.listen.peer={cluster.address(1, 7)}",
+                   f"--set=quorate.advertise.peer={cluster.address(1, 1)}")
+    # With TLS on its peer port alone, it cannot connect to the others either.
+    isolated = ("--set=quorate.peer.insecure=false", "--set=quorate.peer.tls.selfSigned=true",
+                f"--set=quorate.peer.tls.cert={cluster.directory}/peer.pem",
+                f"--set=quorate.peer.tls.key={cluster.directory}/peer.key")
+    for options in (unreachable, isolated):
+        cluster.kill("replica-1")
+        cluster.until_serving((2, 3))
+        cluster.run("meta", "put", "partition", "begins")
+        cluster.start_replica(1, *options)
+        page.until("replica 1 serves the page", "fetch('.').then(() => true, () => false)")
+        page.evaluate("window.isOld = true; location.reload()")
+        page.until("two links are broken",
+                   "!window.isOld && document.querySelectorAll('[aria-label=Links] td:nth-child(2) .bad').length === 2")
+        until_verdict(page, "Degraded")
+        until_tile(page, "Replicas", "2 of 3")
+        expect_absent(page, "recover", "Not serving", "Restart")
+    cluster.kill("replica-1")
+    cluster.start_replica(1)
+    until_tile(page, "Replicas", "3 of 3")
+
+
 def no_quorum(page: Page, cluster: Cluster) -> None:
     """a lost quorum is in the verdict and in the timeline, and the outage is reported afterwards"""
     until_tile(page, "Replicas", "3 of 3")
     cluster.kill("replica-2", "replica-3")
-    page.until("the verdict is an outage", "document.querySelector('.verdict.bad') !== null")
+    until_verdict(page, "Cut off")
     page.until("both replicas are unreachable", "document.querySelectorAll('td .badge.bad').length === 2")
     expect_absent(page, "Healthy", "can tolerate")
-    page.until("the timeline shows the outage", "document.querySelector('.lanes .outage') !== null")
+    page.until("the timeline shows the gap", "document.querySelector('.lanes .unknown') !== null")
     expect_single_lines(page)
     for replica in (2, 3):
         cluster.start_replica(replica)
     until_tile(page, "Replicas", "3 of 3")
     page.until_text("ended in the last hour; likely cause")
+    page.until("the timeline shows the outage", "document.querySelector('.lanes .outage') !== null")
     expect_absent(page, "Healthy")
     page.click("Doctor", "nav")
     page.until_text("was down, and started again")
@@ -206,8 +233,7 @@ def failing_backup(page: Page, cluster: Cluster) -> None:
         page.go(f"http://{address}/")
         page.until("the verdict names the backup", f"location.host === '{address}'"
                    " && /backup.*below-a-file/i.test(document.querySelector('.verdict.warn')?.innerText)")
-    # Only the leader has the backup's status.
-    page.until_text("Backup lag")
+        page.until_text("Backup lag")
     page.click("Doctor", "nav")
     page.until_text("alarm-backup-behind")
 
@@ -228,7 +254,7 @@ SCENARIOS: list[Callable[[Page, Cluster], None]] = [
     keys_only, no_backup, key_browser, hostile_keys, value_on_request, value_types, key_activity,
     doctor_without_responses,
     doctor_findings, reverse_proxy, dead_data_node, milvus_nodes, unchecked_files, many_collections, doctor_frozen,
-    frozen_replicas, no_quorum, failing_backup, all_replicas_down,
+    frozen_replicas, no_quorum, partition, failing_backup, all_replicas_down,
 ]
 
 

@@ -22,6 +22,7 @@ mod indexer;
 mod late;
 pub mod ledger;
 mod lifecycle;
+mod liveness;
 mod lost_disks;
 mod members;
 mod net;
@@ -33,6 +34,7 @@ mod outbound;
 mod own;
 mod own_reads;
 pub mod partitions;
+mod peers;
 mod reader;
 mod refused_leader;
 pub mod replica;
@@ -42,7 +44,6 @@ mod stale;
 mod thread;
 pub mod trap;
 pub mod upgrade;
-mod wipe;
 pub mod workload;
 pub mod world;
 pub mod writer;
@@ -184,6 +185,12 @@ impl Report {
 
 /// Runs a plan.
 pub fn run(plan: Plan) -> Report {
+    if plan.nemesis && plan.trap.is_none() && plan.sabotage.is_none() {
+        let violations = run_liveness(plan);
+        if !violations.is_empty() {
+            return broken_off(plan.seed, violations);
+        }
+    }
     let ended = on_a_thread(plan.seed, move || async move {
         let world = Arc::new(World::new(plan.seed, plan.print));
         tokio::select! {
@@ -194,6 +201,16 @@ pub fn run(plan: Plan) -> Report {
         }
     });
     ended.unwrap_or_else(|problem| broken_off(plan.seed, vec![problem]))
+}
+
+/// Runs only the part of a plan that has its own timeouts and no workload. Returns the violations.
+pub fn run_liveness(plan: Plan) -> Vec<String> {
+    let ended = on_a_thread(plan.seed, move || async move {
+        let world = Arc::new(World::new(plan.seed, plan.print));
+        liveness::run(world.clone(), plan.replicas).await;
+        world.violations()
+    });
+    ended.unwrap_or_else(|problem| vec![problem])
 }
 
 /// The report of a run that did not come to its end.
@@ -262,6 +279,15 @@ fn cluster(
     let data_nodes: Vec<_> = (1..=DATA_NODES)
         .map(|number| DataNode::new(number, careless, world.clone(), store.clone()))
         .collect();
+    let mut config = replica::config();
+    if has_backups {
+        // The backup keeps files only if the settings name an object store.
+        config.object_store.url = "objects".into();
+        // Never contacted. A directory would be created on the real disk, by a thread that the seed does not control.
+        config.snapshot.target = "s3://bucket".into();
+        config.snapshot.schedule = Some(Duration::from_secs(15));
+        config.snapshot.keep = 2;
+    }
     Cluster::new(
         world.clone(),
         replicas,
@@ -269,7 +295,7 @@ fn cluster(
         store,
         sabotage,
         trap,
-        has_backups,
+        config,
     )
 }
 
@@ -377,7 +403,11 @@ async fn simulate(plan: Plan, world: Arc<World>) -> Report {
         world.violation("the faults did not end".into());
     }
     nemesis.heal().await;
-    tokio::time::sleep(CALM_TIME).await;
+    let calm = tokio::time::sleep(CALM_TIME);
+    if plan.trap.is_none() {
+        liveness::check(&cluster, "the faults").await;
+    }
+    calm.await;
     // The trap is disarmed while it is checked that everything works. A crash just before gets time to heal.
     let trap = cluster.exchange_trap(None);
     if trap.is_some() {

@@ -88,6 +88,8 @@ alarms! {
     PeerUnreachable = "peer-unreachable", Replica;
     /// A member has lost its data, and is not replaced automatically.
     ReplacementStopped = "replacement-stopped", Cluster;
+    /// A member that was added or moved has not started at its address, or has not caught up.
+    MemberPending = "member-pending", Cluster;
     /// The round trip to a voter is too long for the election timeout.
     NetworkSlow = "network-slow", Replica;
     /// The reloaded settings are invalid.

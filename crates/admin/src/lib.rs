@@ -1,5 +1,5 @@
-//! Cluster administration: access tokens, the audit trail, events, annotations, clock commands, consistency checks,
-//! alarms and the replacement of members. [`Admin`] has the request handlers.
+//! Cluster administration: access tokens, the audit trail, events, annotations, clock commands, consistency checks
+//! and alarms. [`Admin`] has the request handlers.
 //! Nothing here knows about segments or etcd keys.
 
 mod admin;
@@ -10,7 +10,6 @@ mod checks;
 mod clock;
 mod events;
 mod members;
-pub mod replacement;
 mod running_out;
 mod subsystem;
 mod tokens;

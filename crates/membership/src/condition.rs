@@ -1,5 +1,7 @@
 //! The states that a replica reports about itself.
 
+use quorate_rpc::proto::quorate::admin::StatusResponse;
+
 /// Whether a replica serves requests, and if not, why.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Condition {
@@ -17,13 +19,18 @@ pub enum Condition {
     NoLeader,
     /// There is a leader, but this replica cannot forward requests to it.
     LeaderUnreachable,
-    /// The replica is still applying entries that were committed while it was down.
+    /// The replica is still applying entries that were committed while it was down, or is waiting for its vote.
     CatchingUp,
     /// There is a leader, but no majority writes its entries, so no write is acknowledged.
     Stalled,
 }
 
 impl Condition {
+    /// Whether a replica reports this state. The first releases report none, which counts as ready.
+    pub fn is(self, status: &StatusResponse) -> bool {
+        status.health == self.name() || (self == Self::Ready && status.health.is_empty())
+    }
+
     /// The name in the status and in probe responses.
     pub fn name(self) -> &'static str {
         match self {

@@ -60,6 +60,7 @@ mod source;
 pub(crate) mod status;
 #[cfg(feature = "reference")]
 pub(crate) mod store;
+mod survey;
 pub(crate) mod tokens;
 #[cfg(feature = "reference")]
 pub(crate) mod verify;

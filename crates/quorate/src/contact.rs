@@ -111,6 +111,12 @@ impl Target {
             .then(|| advice::describe(&found, address))
     }
 
+    /// What is at this endpoint, if it is not a replica's client port.
+    pub(crate) async fn other_server_at(&self, address: &str) -> Option<String> {
+        let found = probe::run(self, address).await;
+        matches!(found, Found::Other(_)).then(|| advice::describe(&found, address))
+    }
+
     /// Probes all endpoints at once, until one is what the command needs.
     async fn survey(&self) -> Survey {
         if let Some(leader) = self.client.stats().leader {

@@ -58,6 +58,7 @@ fn read(path: &Path) -> Result<String, String> {
         Ok(bytes) if bytes as u64 > FILE_BYTES_MAX || password.contains('\n') => Err(format!(
             "{path} must contain only the password, on one line"
         )),
+        Ok(_) if password.is_empty() => Err(format!("the password file {path} is empty")),
         Ok(_) => Ok(password),
     }
 }

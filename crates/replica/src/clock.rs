@@ -55,7 +55,7 @@ impl WallClocks {
     pub fn of(own_ms: u64, others: impl IntoIterator<Item = u64>, voters: usize) -> Self {
         let mut known: SmallVec<[u64; 8]> = others.into_iter().chain([own_ms]).collect();
         known.sort_unstable();
-        let majority = voters / 2 + 1;
+        let majority = crate::quorum(voters);
         let reached = known.len().checked_sub(majority);
         Self {
             own_ms,

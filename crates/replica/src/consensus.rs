@@ -37,7 +37,7 @@ use crate::machine::MetaMachine;
 use crate::transport::{MemberLinks, ReplicationAcks, SentRequest};
 
 pub use member_calls::{AppendRequest, IncomingSnapshot, RaftCallError};
-pub use members::{MembershipChange, MembershipView};
+pub use members::{MembershipChange, MembershipView, quorum};
 pub use start::{ConsensusParts, StartError};
 pub use status::{Changes, RaftRole, RaftStatus};
 

@@ -16,7 +16,7 @@ mod settings;
 pub mod testing;
 pub mod transport;
 
-pub use consensus::Consensus;
+pub use consensus::{Consensus, quorum};
 pub use error::ConsensusError;
 pub use machine::MetaMachine;
 pub use metrics::METRICS;

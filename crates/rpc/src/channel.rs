@@ -35,7 +35,7 @@ const SHARED_STREAM_WINDOW_BYTES: u32 = 256 << 10;
 const SHARED_CONNECTION_WINDOW_BYTES: u32 = 64 << 20;
 /// Longest piece of a message that is sent at once. Each piece costs a system call and wakes the other side, and other
 /// calls on the connection wait for at most one.
-const FRAME_BYTES: u32 = 256 << 10;
+pub(crate) const FRAME_BYTES: u32 = 256 << 10;
 /// Largest headers of a call, with their names. Proxies pass on up to 60 KiB.
 pub const HEADERS_BYTES_MAX: u32 = 64 << 10;
 /// Calls of a connection that may be given up before the server has seen them. When it stood still for a moment, its

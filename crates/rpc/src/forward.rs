@@ -207,7 +207,10 @@ enum Failure {
 
 impl Failure {
     fn status(self, leader: &Leader, only_reads: bool) -> Status {
-        let leader = format!("the leader (node {})", leader.id);
+        let leader = match leader.client_addr.as_str() {
+            "" => format!("replica {}", leader.id),
+            _ => format!("the leader (replica {})", leader.id),
+        };
         let (code, text) = match self {
             Self::Refused(status) => return status,
             Self::Unsent(reason) => {
@@ -250,7 +253,7 @@ impl Shared {
     /// None: nobody is known to serve as the leader, which this call needs.
     fn route(&self, call: &Call, headers: &HeaderMap) -> Option<Route> {
         if !call.needs_leader() {
-            return Some(Route::Pass);
+            return Some(named_member(call, headers).map_or(Route::Pass, Route::Forward));
         }
         let asked = headers.get(headers::READ).map(HeaderValue::as_bytes);
         let may_be_stale = call.may_be_stale;
@@ -335,7 +338,7 @@ impl Shared {
     ) -> Result<T, Failure> {
         answer_wait::wait_for_answer(
             timeout,
-            || call.may_hand_over || !self.is_replaced(leader),
+            || call.may_hand_over || !call.needs_leader() || !self.is_replaced(leader),
             answer,
         )
         .await
@@ -356,6 +359,14 @@ impl Shared {
             LeaderLocation::Unknown => !self.leadership.leaderless_for().is_zero(),
         }
     }
+}
+
+/// The member that takes the leader's place for a request with the header [`headers::MEMBER`].
+fn named_member(call: &Call, headers: &HeaderMap) -> Option<Leader> {
+    let id = headers.get(headers::MEMBER)?.to_str().ok()?.parse().ok()?;
+    let is_allowed = call.path.starts_with("/quorate.admin.") && !call.answers_stream;
+    let client_addr = String::new();
+    (is_allowed && !headers.contains_key(headers::FORWARDED)).then_some(Leader { id, client_addr })
 }
 
 /// Marks a call as forwarded, and says whom it is made for. Returns how long its answer may take.

@@ -7,6 +7,8 @@ pub const FORWARDED: &str = "quorate-forwarded";
 /// Request: marks a forwarded request on the peer port, and names its cluster, sender and receiver as
 /// `CLUSTER/FROM/TO`. Any other replica rejects it.
 pub const ROUTE: &str = "quorate-route";
+/// Request: the node ID of another member. A unary Admin request that concerns one replica is forwarded to that one.
+pub const MEMBER: &str = "quorate-member";
 /// Request: the ID of the cluster that it is meant for; a replica of another cluster rejects it. Response: the ID of
 /// the replica's cluster, if the request accepts redirects and named no cluster or another one.
 pub const CLUSTER: &str = "quorate-cluster";

@@ -36,6 +36,7 @@ use quorate_coord::milvus::MilvusConfig;
 use quorate_coord::settings::{LeaderPolicy, Settings};
 use quorate_etcd_server::EtcdSettings;
 use quorate_leadership::LeadershipSettings;
+use quorate_membership::MembershipSettings;
 use quorate_meta::text::format_duration;
 use quorate_objects::ObjectStoreConfig;
 use quorate_replica::RaftConfig;
@@ -321,6 +322,16 @@ impl Config {
         AdminSettings {
             check_interval: self.disk.scrub_interval,
             request_token_ttl: self.request_token_ttl,
+        }
+    }
+
+    /// The settings that the membership subsystem uses.
+    pub fn membership(&self) -> MembershipSettings {
+        let cluster = &self.initial_cluster;
+        MembershipSettings {
+            has_tls: !self.peer_insecure,
+            learners_max: cluster.learners_max,
+            replacements_max: cluster.auto_replace.then_some(cluster.replacements_max),
         }
     }
 

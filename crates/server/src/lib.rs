@@ -31,7 +31,7 @@ use access::exposure;
 pub use config::prerequisites::missing;
 pub use error::ServerError;
 pub use grpc::describe_value;
-use membership::{Membership, bootstrap, removal};
+use membership::{bootstrap, removal};
 pub use membership::{hand_back, recovery, takeover};
 use monitor::Monitor;
 pub use monitor::doctor::{NO_BACKUP_CHECK, UNCHECKED_FILES};
@@ -96,7 +96,7 @@ async fn serve(
     };
     exposure::log_reach(host.config(), host.has_etcd_auth());
     ready(&listening);
-    let monitor = Monitor::new(host.clone(), Membership::new(host.clone()));
+    let monitor = Monitor::new(host.clone());
     let closed = CancellationToken::new();
     let mut sockets = tokio::spawn(listening.serve(monitor.clone(), closed.clone()));
     let renewed = Arc::new(Notify::new());

@@ -34,7 +34,6 @@ use std::sync::Arc;
 
 use tokio::sync::Mutex;
 
-use crate::membership::Membership;
 use crate::metrics::requests::RequestMetrics;
 use crate::replica::Replica;
 use crate::replica::host::Host;
@@ -52,7 +51,6 @@ pub(crate) use tasks::run;
 /// This process's measurements, and the locks that serialize its maintenance work.
 pub(crate) struct Monitor {
     pub(crate) host: Arc<Host>,
-    pub(crate) membership: Arc<Membership>,
     pub(crate) requests: Arc<RequestMetrics>,
     pub(crate) history: History,
     pub(crate) disturbances: DisturbanceLog,
@@ -64,10 +62,9 @@ pub(crate) struct Monitor {
 }
 
 impl Monitor {
-    pub(crate) fn new(host: Arc<Host>, membership: Arc<Membership>) -> Arc<Self> {
+    pub(crate) fn new(host: Arc<Host>) -> Arc<Self> {
         Arc::new(Self {
             host,
-            membership,
             requests: Arc::default(),
             history: History::default(),
             disturbances: DisturbanceLog::default(),

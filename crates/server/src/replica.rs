@@ -9,6 +9,7 @@ pub(crate) mod host;
 pub(crate) mod leader_requests;
 pub(crate) mod lost_entries;
 pub(crate) mod markers;
+mod peers;
 pub(crate) mod reads;
 pub(crate) mod reload;
 mod removed_files;
@@ -30,6 +31,7 @@ use quorate_coord::outbound::objects::{Objects, StoredObjects};
 use quorate_coord::{Clients, Coordinator};
 use quorate_etcd_server::EtcdServer;
 use quorate_leadership::{Epoch, Node};
+use quorate_membership::Membership;
 use quorate_raft_store::{DataDir, DataDirIdentity, LogMonitor, Member, Options};
 use quorate_replica::clock::MemberClocks;
 use quorate_replica::consensus::{Consensus, ConsensusParts};
@@ -95,7 +97,7 @@ pub(super) struct Replica {
     log: LogMonitor,
     /// See [`MemberNetwork::floor`].
     log_floor: Arc<watch::Sender<u64>>,
-    health: ReplicaHealth,
+    health: Arc<ReplicaHealth>,
     links: GrpcLinks,
 }
 
@@ -170,13 +172,24 @@ impl Replica {
             root_coord: Arc::new(GrpcRootCoord::default()),
             objects,
         };
+        let derived_ids = DerivedIds::of_cluster(config, &identity.cluster_id);
+        let health = Arc::<ReplicaHealth>::default();
+        let peers = Arc::new(peers::GrpcPeers {
+            config: config.clone(),
+            own: identity.clone(),
+            options: security.peers.clone(),
+            links: links.clone(),
+            health: health.clone(),
+            derived_ids: derived_ids.clone(),
+        });
         let subsystems = {
             let _requests = threads.requests.enter();
             let runtimes = Runtimes {
                 dispatch: threads.dispatch.clone(),
                 background: threads.background.clone(),
             };
-            Subsystems::start(config, consensus, clocks.clone(), clients, alarms, runtimes)
+            let clocks = clocks.clone();
+            Subsystems::start(config, consensus, clocks, clients, peers, alarms, runtimes)
         };
         tracing::info!(
             cluster = identity.cluster_id,
@@ -184,7 +197,6 @@ impl Replica {
             opened_ms,
             "replica started"
         );
-        let derived_ids = DerivedIds::of_cluster(config, &identity.cluster_id);
         let own_etcd_id = derived_ids.member(&subsystems.node.state(), identity.node_id);
         let started = Instant::now();
         Ok(Self {
@@ -202,7 +214,7 @@ impl Replica {
             unconfirmed: Mutex::default(),
             log: monitor,
             log_floor,
-            health: ReplicaHealth::default(),
+            health,
             links,
         })
     }
@@ -266,7 +278,7 @@ impl Replica {
         let peer = self.links.peer(leader)?;
         let problem = peer.problem()?.text;
         Some(format!(
-            "this replica hears from the leader (node {leader}), but cannot send it requests at {}: {problem}; check \
+            "this replica hears from the leader (replica {leader}), but cannot send it requests at {}: {problem}; check \
              that address and the network",
             peer.address()
         ))
@@ -370,6 +382,10 @@ impl Replica {
         &self.subsystems.admin
     }
 
+    pub(super) fn membership(&self) -> &Membership {
+        &self.subsystems.membership
+    }
+
     pub(super) fn coordinator(&self) -> &Arc<Coordinator> {
         &self.subsystems.coordinator
     }
@@ -409,9 +425,10 @@ impl Replica {
         let consensus = self.consensus();
         consensus.explain_handover("it is shutting down");
         if consensus.leading_term().is_some()
-            && let Some(target) = consensus.transfer_to_successor().await
+            && let Some(target) = consensus.successor()
         {
-            let done = consensus.wait_succeeded(HANDOVER).await;
+            let transfer = tokio::time::timeout(HANDOVER, consensus.transfer_leadership(target));
+            let done = matches!(transfer.await, Ok(Ok(())));
             tracing::info!(target = target.0, done, "leadership transferred");
         }
         if is_orderly && !is_follower {

@@ -424,7 +424,11 @@ impl Routing {
             .backends
             .iter()
             .filter(|(_, it)| it.serving(cluster).is_none() || it.quiet >= self.timeout_ticks);
+        let advertised = self.members(Port::Etcd).flat_map(|it| &it.1.etcd_addresses);
+        let invalid = advertised.filter(|it| check_address(it).is_err() || is_wildcard(it));
+        let invalid = BTreeSet::from_iter(invalid).into_iter();
         unresolved
+            .chain(invalid.map(|it| format!("{it}: a member advertises this unusable address")))
             .chain(down.map(|(target, backend)| format!("{target}: {}", backend.reason(cluster))))
             .collect()
     }

@@ -47,7 +47,7 @@ impl EtcdMember {
         let (sender, done) = watch::channel(Vec::new());
         let operator = Operator::new(endpoints, sender)?;
         let mut task = JoinSet::new();
-        task.spawn(change(joining, spare, operator));
+        task.spawn(async move { announce(joining, spare, operator).await?.await });
         Ok(Self {
             task,
             done,
@@ -83,12 +83,39 @@ impl EtcdMember {
     }
 }
 
-/// Returns the member's ID.
-async fn change(joining: Joining, spare: Spare, mut operator: Operator) -> Result<u64> {
-    let url = |peer: u16| format!("http://{}", spare.address(peer));
-    let is_learner = joining == Joining::Learner;
+/// Adds a voter, and returns the remaining changes, which begin with its start.
+pub(super) async fn leave_pending(
+    spare: Spare,
+    endpoints: Vec<String>,
+) -> Result<impl Future<Output = Result<u64>>> {
+    spare.wipe()?;
+    let operator = Operator::new(&endpoints, watch::Sender::default())?;
+    announce(Joining::Voter, spare, operator).await
+}
+
+async fn announce(
+    joining: Joining,
+    spare: Spare,
+    mut operator: Operator,
+) -> Result<impl Future<Output = Result<u64>>> {
+    let (url, is_learner) = (
+        format!("http://{}", spare.address(PEER)),
+        joining == Joining::Learner,
+    );
     let before = operator.member_ids().await?;
-    let id = operator.add(&url(PEER), is_learner).await?;
+    let id = operator.add(&url, is_learner).await?;
+    Ok(complete(id, is_learner, before, spare, operator))
+}
+
+/// Returns the member's ID. `before` has the other members.
+async fn complete(
+    id: u64,
+    is_learner: bool,
+    before: Vec<u64>,
+    spare: Spare,
+    mut operator: Operator,
+) -> Result<u64> {
+    let url = |peer: u16| format!("http://{}", spare.address(peer));
     // A replica without an initial cluster is what `--initial-cluster-state existing` starts.
     let mut process = spare.start(PEER)?;
     wait_for(&spare, PEER, !is_learner).await?;

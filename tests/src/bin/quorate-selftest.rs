@@ -6,8 +6,8 @@
 use std::process::{Command, ExitCode, Stdio};
 use std::time::Instant;
 
-use quorate_tests::sim::Plan;
 use quorate_tests::sim::runner::first_failure;
+use quorate_tests::sim::{Plan, run_liveness};
 
 /// The variable that chooses a bug.
 const CHOSEN: &str = "QUORATE_BUG";
@@ -20,10 +20,21 @@ const SEEDS_SOUND: u64 = 10;
 /// Characters that are shown of a violation.
 const SHOWN: usize = 110;
 
+const LIVENESS_BUGS: [&str; 3] = ["endless-transfer", "unchecked-removal", "invited-twice"];
+
 /// Every planted bug, and what it does.
 const BUGS: &[(&str, &str)] = &[
     ("unsynced-log", "the log is written and not synced"),
     ("removed-member-votes", "a removed member keeps its vote"),
+    (
+        "endless-transfer",
+        "a leader sends heartbeats after a failed transfer",
+    ),
+    (
+        "unchecked-removal",
+        "a voter is removed although the others are no quorum",
+    ),
+    ("invited-twice", "an empty replica gets the ID of a learner"),
     ("kept-id", "a replica that has lost its disk keeps its ID"),
     (
         "unconfirmed-reads",
@@ -120,6 +131,11 @@ fn seek(jobs: usize) -> ExitCode {
         Some(_) => &plans[..],
         None => &plans[..usize::try_from(SEEDS_SOUND).unwrap_or(1)],
     };
+    // The part without a workload is much shorter, so it is tried first for the bugs that it is meant to find.
+    let is_early = std::env::var(CHOSEN).is_ok_and(|bug| LIVENESS_BUGS.contains(&&*bug));
+    let fails = |plan: &Plan| !run_liveness(*plan).is_empty();
+    let first = is_early.then(|| plans.iter().position(fails)).flatten();
+    let plans = first.map_or(plans, |at| &plans[at..=at]);
     if let Some(report) = first_failure(plans, jobs) {
         let first = report.violations.first().map_or("", String::as_str);
         println!("{}\t{first}", report.seed);

@@ -50,7 +50,8 @@ impl Nemesis {
     async fn fault(&self) {
         let world = &self.cluster.world;
         match world.draw(0, 100) {
-            0..13 => self.stop_one(Stop::PowerLoss).await,
+            0..10 => self.stop_one(Stop::PowerLoss).await,
+            10..13 => self.transfer().await,
             13..20 => self.stop_one(Stop::Kill).await,
             20..25 => self.stop_one(Stop::Graceful).await,
             25..28 => self.stop_all().await,
@@ -90,10 +91,12 @@ impl Nemesis {
 
     pub(super) fn some_time(&self) -> Duration {
         let world = &self.cluster.world;
-        world.between(Duration::from_millis(100), Duration::from_millis(4000))
+        // Short timeouts cause many messages, and need no long faults.
+        let longest = (self.cluster.config.raft.election_max * 50).min(Duration::from_secs(4));
+        world.between(Duration::from_millis(100), longest)
     }
 
-    async fn stop_one(&self, how: Stop) {
+    pub(super) async fn stop_one(&self, how: Stop) {
         let id = self.victim();
         self.cluster.stop(id, how).await;
         let quick = self.cluster.world.chance(300);
@@ -274,7 +277,7 @@ impl Nemesis {
         links.iter().for_each(|(from, to)| world.accept(*from, *to));
     }
 
-    fn reset(&self) {
+    pub(super) fn reset(&self) {
         let world = &self.cluster.world;
         let id = self.victim();
         world.note(format_args!("connections of r{id} reset"));

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -33,6 +33,7 @@ use super::net::SimLinks;
 use super::node_work;
 use super::objects::{SimObjects, Store};
 use super::outbound::{NoRootCoord, SimDataNodes};
+use super::peers::Directories;
 use super::trap::{Set, Trap};
 use super::world::{Place, World};
 
@@ -103,6 +104,9 @@ pub struct Cluster {
     pub ledger: Arc<Ledger>,
     pub(super) sabotage: Option<Sabotage>,
     pub(super) trap: Mutex<Option<Set>>,
+    pub(super) directories: Mutex<Directories>,
+    /// Whether the replicas report the highest feature level.
+    pub(super) is_upgraded: AtomicBool,
     hosts: Mutex<BTreeMap<MemberId, Host>>,
     hosts_made: AtomicU64,
     /// What leaders' loops propose, while it is recorded.
@@ -129,6 +133,8 @@ pub fn config() -> Config {
         data_dir: PathBuf::from("simulated"),
         ..Config::default()
     };
+    config.initial_cluster.auto_replace = true;
+    config.initial_cluster.replacements_max = usize::MAX;
     config.raft.snapshot_entries = 150;
     config.raft.keep_entries = 40;
     let plan = &mut config.policy.plan;
@@ -177,29 +183,22 @@ impl Cluster {
         store: Arc<Store>,
         sabotage: Option<Sabotage>,
         trap: Option<Trap>,
-        has_backups: bool,
+        config: Config,
     ) -> Arc<Self> {
-        let mut config = config();
-        if has_backups {
-            // The backup keeps files only if the settings name an object store.
-            config.object_store.url = "objects".into();
-            // Never contacted. A directory would be created on the real disk, by a thread that the seed does not control.
-            config.snapshot.target = "s3://bucket".into();
-            config.snapshot.schedule = Some(Duration::from_secs(15));
-            config.snapshot.keep = 2;
-        }
         let hosts = (1..=replicas)
             .map(|id| (MemberId(id), Host::new(&world, MemberId(id))))
             .collect();
         Arc::new(Self {
             world,
+            bucket: (!config.snapshot.target.is_empty()).then(Arc::default),
             config,
-            bucket: has_backups.then(Arc::default),
             data_nodes,
             store,
             ledger: Arc::new(Ledger::default()),
             sabotage,
             trap: Mutex::new(trap.map(Set::new)),
+            directories: Mutex::default(),
+            is_upgraded: AtomicBool::new(false),
             hosts: Mutex::new(hosts),
             hosts_made: AtomicU64::new(replicas),
             overheard: Mutex::default(),
@@ -217,9 +216,14 @@ impl Cluster {
         hosts.keys().copied().collect()
     }
 
+    /// An address that no replica has had.
+    pub(super) fn new_address(&self) -> MemberId {
+        MemberId(self.hosts_made.fetch_add(1, Ordering::Relaxed) + 1)
+    }
+
     /// Adds a replica with an empty disk, which is not started yet.
     pub fn add_host(&self) -> MemberId {
-        let id = MemberId(self.hosts_made.fetch_add(1, Ordering::Relaxed) + 1);
+        let id = self.new_address();
         let mut hosts = self.hosts.lock().unwrap_or_else(PoisonError::into_inner);
         hosts.insert(id, Host::new(&self.world, id));
         id
@@ -359,16 +363,16 @@ impl Cluster {
             .between(Duration::from_micros(200), Duration::from_millis(4));
         let (log, store) = open_mem(&disk, Arc::new(MetaMachine::new()), latency)
             .map_err(|error| format!("replica {id} does not open: {error:?}"))?;
-        let links = SimLinks {
+        let links = Arc::new(SimLinks {
             cluster: self.clone(),
             own: id,
             life: life.clone(),
-        };
+        });
         let consensus = Consensus::start(ConsensusParts {
             cluster_id: "simulated".to_owned(),
             member_id: id,
             settings: self.config.raft.clone(),
-            network: MemberNetwork::new(Arc::new(links)).with_clocks(clocks.clone()),
+            network: MemberNetwork::new(links.clone()).with_clocks(clocks.clone()),
             log,
             store,
         })
@@ -399,6 +403,7 @@ impl Cluster {
             consensus,
             clocks,
             clients,
+            links,
             Arc::default(),
             runtimes,
         ));
@@ -494,9 +499,10 @@ impl Cluster {
             running.subsystems.node.stop().await;
             let consensus = running.subsystems.node.consensus();
             if consensus.leading_term().is_some()
-                && consensus.transfer_to_successor().await.is_some()
+                && let Some(target) = consensus.successor()
             {
-                tokio::time::sleep(Duration::from_millis(200)).await;
+                let transfer = consensus.transfer_leadership(target);
+                let _ = tokio::time::timeout(Duration::from_millis(200), transfer).await;
             }
         }
         self.world.with_clock(id, |clock| clock.is_up = false);

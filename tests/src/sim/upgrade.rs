@@ -1,28 +1,18 @@
 //! Ends an upgrade. Until then, the cluster decides as the previous release did.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use quorate_meta::feature::SUPPORTED;
 
-use super::client::{Repeat, Session};
 use super::replica::Cluster;
-use super::world::Place;
 
-/// The client that declares every replica upgraded.
-const OPERATOR: Place = Place::Client(8);
-const PATIENCE: Duration = Duration::from_secs(10);
-
-/// Raises the feature level to the highest one, and retries until there is a leader.
+/// Lets every replica report the highest feature level, and waits until a leader has raised it.
 pub async fn finish(cluster: Arc<Cluster>) {
-    let session = Session::new(cluster, OPERATOR);
-    let raise = || {
-        session.ask(
-            "upgraded",
-            PATIENCE,
-            Repeat::Always,
-            |subsystems| async move { subsystems.admin.raise_feature_level(SUPPORTED).await },
-        )
-    };
-    while raise().await.ok().is_none() {}
+    cluster.is_upgraded.store(true, Ordering::Relaxed);
+    let leader = || cluster.leader().and_then(|id| cluster.running(id));
+    while leader().is_none_or(|it| it.subsystems.node.state().feature_level() < SUPPORTED) {
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
 }

@@ -74,6 +74,8 @@ struct Inner {
     print: bool,
     events: u64,
     weather: Weather,
+    /// A kind of message, and how many of them are lost, per mille.
+    lost_kind: Option<(&'static str, u64)>,
     /// Directed links that are cut, with the number of faults that cut them.
     cuts: BTreeMap<(Place, Place), u32>,
     /// Directed links on which new connections are refused, with the number of faults that cause it.
@@ -108,6 +110,7 @@ impl World {
                 print,
                 events: 0,
                 weather: CALM,
+                lost_kind: None,
                 cuts: BTreeMap::new(),
                 refusals: BTreeMap::new(),
                 replica_latency: Duration::ZERO,
@@ -194,6 +197,16 @@ impl World {
     /// Sets the network's state from now on.
     pub fn set_weather(&self, weather: Weather) {
         self.hold().weather = weather;
+    }
+
+    /// Loses this many of a thousand messages of one kind from now on.
+    pub fn lose(&self, kind: Option<(&'static str, u64)>) {
+        self.hold().lost_kind = kind;
+    }
+
+    fn loses(&self, what: &str) -> bool {
+        let lost = self.hold().lost_kind;
+        lost.is_some_and(|(kind, permille)| kind == what && self.chance(permille))
     }
 
     /// Cuts the link in this direction. It stays cut until every fault has called [`mend`](Self::mend).
@@ -354,7 +367,7 @@ impl World {
             delay += self.distance();
         }
         self.while_paused(from).await;
-        if lost || self.is_cut(from, to) {
+        if lost || self.is_cut(from, to) || self.loses(what) {
             self.note(format_args!("{from}>{to} {what} lost"));
             return false;
         }
@@ -394,7 +407,7 @@ impl World {
             }
             tokio::time::sleep(STALL_POLL).await;
         }
-        let whole = !is_reset();
+        let whole = !is_reset() && !self.loses(what);
         let end = if whole { "" } else { " pipeline reset" };
         self.note(format_args!("{from}>{to} {what}{end}"));
         whole

@@ -20,14 +20,14 @@ const URL_EXISTS: (Code, &str) = (
 );
 
 /// A client of one member's Cluster service.
-struct Admin(Channel);
+pub(crate) struct Admin(pub Channel);
 
 impl Admin {
     fn client(&self) -> ClusterClient<Channel> {
         ClusterClient::new(self.0.clone())
     }
 
-    async fn add(&self, url: &str, is_learner: bool) -> Result<api::Member, Status> {
+    pub async fn add(&self, url: &str, is_learner: bool) -> Result<api::Member, Status> {
         let peer_ur_ls = vec![url.to_owned()];
         let added = self
             .client()
@@ -44,14 +44,14 @@ impl Admin {
         Ok(member)
     }
 
-    async fn promote(&self, id: u64) -> Result<(), Status> {
+    pub async fn promote(&self, id: u64) -> Result<(), Status> {
         self.client()
             .member_promote(api::MemberPromoteRequest { id })
             .await
             .map(drop)
     }
 
-    async fn update(&self, id: u64, url: &str) -> Result<(), Status> {
+    pub async fn update(&self, id: u64, url: &str) -> Result<(), Status> {
         let peer_ur_ls = vec![url.to_owned()];
         self.client()
             .member_update(api::MemberUpdateRequest { id, peer_ur_ls })
@@ -59,14 +59,14 @@ impl Admin {
             .map(drop)
     }
 
-    async fn remove(&self, id: u64) -> Result<(), Status> {
+    pub async fn remove(&self, id: u64) -> Result<(), Status> {
         self.client()
             .member_remove(api::MemberRemoveRequest { id })
             .await
             .map(drop)
     }
 
-    async fn list(&self) -> Vec<api::Member> {
+    pub async fn list(&self) -> Vec<api::Member> {
         let request = api::MemberListRequest { linearizable: true };
         let listed = until("the members are listed", async || {
             self.client().member_list(request).await.ok()

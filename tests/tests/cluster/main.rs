@@ -47,6 +47,7 @@ mod leaderless;
 mod lost_lines;
 mod malformed_requests;
 mod member_apply;
+mod member_views;
 mod members;
 mod milvus_channels;
 mod milvus_compaction;

@@ -13,7 +13,7 @@ fn refusal(output: &Output) -> String {
 }
 
 #[tokio::test]
-async fn a_vote_is_for_who_has_caught_up_and_members_change_one_at_a_time() {
+async fn a_learner_needs_the_log_to_vote_and_a_removal_needs_a_quorum() {
     let mut cluster = Cluster::start(Options::new(3, 0)).await;
     let ports = cluster.ports(3);
     let args = server_args(&cluster.folder().join("replica-4"), &ports);
@@ -31,19 +31,11 @@ async fn a_vote_is_for_who_has_caught_up_and_members_change_one_at_a_time() {
 
     spare.signal(Signal::SIGSTOP).unwrap();
     cluster.put("k", "1").await;
-    // The first of the two waits some seconds for the learner, and no other change is allowed meanwhile.
     let promote = ["member", "promote", &node];
     let both = tokio::join!(cluster.cli(&promote), cluster.cli(&promote));
-    let mut refusals = [refusal(&both.0), refusal(&both.1)];
-    refusals.sort_by_key(|text| text.contains("has not caught up yet"));
-    assert!(
-        refusals[0].contains("a membership change is already in progress"),
-        "{refusals:?}"
-    );
-    assert!(
-        refusals[1].contains("has not caught up yet"),
-        "{refusals:?}"
-    );
+    for refused in [refusal(&both.0), refusal(&both.1)] {
+        assert!(refused.contains("has not caught up yet"), "{refused}");
+    }
 
     spare.signal(Signal::SIGCONT).unwrap();
     until("the learner has its vote", async || {

@@ -191,3 +191,19 @@ async fn the_entity_expiration_is_the_ttl_of_collections_without_their_own() {
     broadcast(&cluster, TTL, "0").await;
     assert_eq!(ttl_of(&cluster, "docs").await, Value::Null);
 }
+
+#[tokio::test]
+async fn a_raised_entity_expiration_reaches_a_collection_whose_key_is_corrupt() {
+    let options = Options::new(1, 0).set("common.entityExpiration", 3600);
+    let (mut cluster, milvus) = taken_over(options, &stored()).await;
+    assert_eq!(ttl_of(&cluster, "docs").await, "3600");
+    let (key, _) = record(COLLECTION, (1, "docs"), 0, &[]);
+    milvus.store((key, vec![0xff])).await;
+    cluster.kill_replica(0).await;
+    cluster.set("common.entityExpiration", 7200);
+    cluster.start_replica(0);
+    until("the TTL is raised", async || {
+        (ttl_of(&cluster, "docs").await == "7200").then_some(())
+    })
+    .await;
+}

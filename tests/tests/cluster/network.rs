@@ -17,7 +17,7 @@ use crate::etcd_members::{Members, NAMES};
 const NO_TIMEOUT: &str = "--election-timeout 3600000";
 
 /// Members that reach each other only through relays, one in front of each.
-async fn relayed(count: usize, round_trip: Duration) -> (Members, Vec<Relay>) {
+pub(crate) async fn relayed(count: usize, round_trip: Duration) -> (Members, Vec<Relay>) {
     let mut members = Members::new(count);
     members.peer_port = 2390;
     let mut relays = Vec::new();
@@ -229,7 +229,7 @@ async fn a_timeout_that_is_too_short_for_the_network_is_reported_with_its_remedy
     let flags = "--heartbeat-interval 20 --election-timeout 100";
     let processes = [0, 1, 2].map(|member| members.start(member, flags));
     members
-        .reports(0, "network-slow: the round trip to node")
+        .reports(0, "network-slow: the round trip to replica")
         .await;
     let log = std::fs::read_to_string(processes[0].log_path()).unwrap();
     assert!(log.contains("set quorate.raft.electionMin"), "{log}");

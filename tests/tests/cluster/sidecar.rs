@@ -385,3 +385,24 @@ async fn mistakes_are_reported_with_the_option_to_change() {
         );
     }
 }
+
+#[tokio::test]
+async fn members_with_two_client_urls_are_discovered() {
+    let members = Members::new(3);
+    let mut processes = [0, 1, 2].map(|member| {
+        let host = members.hosts[member];
+        members.start(
+            member,
+            &format!("--advertise-client-urls http://{host}:2379,http://{host}:4001"),
+        )
+    });
+    let sidecar = Sidecar::start(
+        own_address(),
+        &[members.client(0)],
+        members.directory.path(),
+        "",
+    );
+    sidecar.has_replicas("etcd", 3).await;
+    processes[0].kill().await.unwrap();
+    put(&sidecar.channel(ETCD), request("key")).await;
+}

@@ -4,6 +4,7 @@
 //! - request tokens and a leader whose clock is ahead;
 //! - a former leader that gets late answers after a partition, and must not take them for a confirmation;
 //! - a leader that receives nothing from its followers while clients read from it;
+//! - a leadership transfer whose target has died;
 //! - a leader that dies during a change of members, which must not stay half done;
 //! - a leader that loses power after it has sent entries and before it has synced them, and is back at once.
 
@@ -344,4 +345,40 @@ fn reads_do_not_keep_a_leader_without_a_quorum_in_office() {
         });
         assert_eq!(found, Ok(Vec::new()), "seed {seed}");
     }
+}
+
+#[test]
+fn a_leader_whose_transfer_is_lost_ends_its_term_although_its_log_is_the_longest() {
+    let found = script(1, 3, |cluster| async move {
+        let consensus = leading(&cluster).await;
+        let (own, term) = (consensus.node_id(), consensus.term());
+        let others = cluster.ids().into_iter().filter(|id| *id != own);
+        let [target, other] = Vec::from_iter(others)[..] else {
+            unreachable!()
+        };
+        cluster.stop(other, Stop::Kill).await;
+        let session = Session::new(cluster.clone(), Place::Client(1));
+        let put = || {
+            session.ask("put", PATIENCE, Repeat::Always, |it| async move {
+                let key = "k".to_owned();
+                it.admin
+                    .put(PutRequest {
+                        key,
+                        ..Default::default()
+                    })
+                    .await
+            })
+        };
+        put().await.ok().unwrap();
+        cluster.stop(target, Stop::Kill).await;
+        cluster.world.lose(Some(("append", 1000)));
+        consensus.stop_serving().unwrap();
+        cluster.start(other).await.unwrap();
+        assert!(consensus.transfer_leadership(target).await.is_err());
+        assert!(consensus.term() > term);
+        cluster.world.lose(None);
+        put().await.ok().unwrap();
+        cluster.start(target).await.unwrap();
+    });
+    assert_eq!(found, Ok(Vec::new()));
 }

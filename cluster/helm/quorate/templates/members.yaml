@@ -2,7 +2,8 @@
 {{- $name := include "quorate.name" . -}}
 {{- $service := printf "%s:13333" $name -}}
 # Forms the cluster, or adds the members that it lacks. Not a hook: with `helm install --wait` a hook would wait for
-# replicas that wait for it. Jobs are immutable, so each revision has its own.
+# replicas that wait for it. Jobs are immutable, so each revision has its own. The Service has no endpoints until a
+# cluster exists, hence --skip-if-down.
 apiVersion: batch/v1
 kind: Job
 metadata:
@@ -12,7 +13,7 @@ spec:
   ttlSecondsAfterFinished: 600
   backoffLimit: 10
   activeDeadlineSeconds: 3600
-  template: {{- include "quorate.applyPod" (dict "root" . "endpoints" $service "options" (list "--wait-timeout" "1h")) | nindent 4 }}
+  template: {{- include "quorate.applyPod" (dict "root" . "endpoints" $service "options" (list "--wait-timeout" "1h" "--skip-if-down")) | nindent 4 }}
 ---
 {{- /*
 An upgrade that is known to delete no pod has no hook, so that it can repair a cluster that is down. If it is unknown

@@ -77,6 +77,13 @@ pub(super) fn improve(mut error: clap::Error) -> clap::Error {
             text(ContextKind::InvalidSubcommand)
                 .and_then(|word| for_command(&word).map(str::to_owned))
         }
+        ErrorKind::InvalidSubcommand
+            if text(ContextKind::Usage).is_some_and(|it| it.contains(" snapshot "))
+                && let Some("create" | "take" | "new") =
+                    text(ContextKind::InvalidSubcommand).as_deref() =>
+        {
+            for_command("save").map(str::to_owned)
+        }
         ErrorKind::UnknownArgument => text(ContextKind::InvalidArg).and_then(|option| {
             let reason = etcdctl::unsupported(&option)?;
             Some(format!("etcdctl's {option} is not supported: {reason}"))

@@ -1,14 +1,14 @@
 //! `quorate check`: compares the state of all replicas at the same log index.
 
 use futures::future::join_all;
+use quorate_membership::verdict::ReplicaVerdict;
 use quorate_rpc::proto::quorate::admin::{GetCheckRequest, GetCheckResponse, MarkCheckRequest};
 use quorate_rpc::{Client, Retry};
 use serde::Serialize;
 use std::time::Duration;
 
 use super::snapshot::TableView;
-use super::status::{Answers, ask_all, root_of};
-use super::{admin, within};
+use super::{admin, survey};
 use crate::answer::{CommandOutput, TableColumn, format_table, or_dash};
 use crate::context::Context;
 use crate::error::{CliError, Exit};
@@ -61,11 +61,9 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<CommandOutput, 
         })
         .await?;
     let timeout = Duration::from_secs(args.hash_timeout);
-    let replicas = ask_all(&client).await;
-    let checks = join_all(members_of(&replicas).into_iter().map(|(node_id, address)| {
-        check_one(&client, node_id, address, mark.index, args.full, timeout)
-    }))
-    .await;
+    let verdict = survey::verdict(&client).await?;
+    let check = |replica| check_one(&client, replica, mark.index, args.full, timeout);
+    let checks = join_all(verdict.started().map(check)).await;
     let check = judge(mark.index, checks);
     let text = text_of(&check, args.full);
     let answer = CommandOutput::new(&check, text)?;
@@ -76,47 +74,21 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<CommandOutput, 
     })
 }
 
-/// Every replica by id and address, including those that did not answer.
-fn members_of(answers: &Answers) -> Vec<(u64, String)> {
-    let named: Vec<(u64, &str)> = answers
-        .values()
-        .flatten()
-        .flat_map(|status| &status.replicas)
-        .map(|replica| (replica.node_id, replica.client_address.as_str()))
-        .collect();
-    let mut members: Vec<(u64, String)> = answers
-        .iter()
-        .map(|(address, answer)| {
-            let id = match answer {
-                Ok(status) => status.node_id,
-                Err(_) => named
-                    .iter()
-                    .find(|(_, name)| name == address)
-                    .map_or(0, |(id, _)| *id),
-            };
-            (id, address.clone())
-        })
-        .collect();
-    members.sort();
-    members
-}
-
 async fn check_one(
     client: &Client,
-    node_id: u64,
-    client_address: String,
+    replica: &ReplicaVerdict,
     index: u64,
     full: bool,
     timeout: Duration,
 ) -> ReplicaCheck {
-    let answer = get_check(client, &client_address, index, timeout).await;
+    let answer = get_check(client, replica, index, timeout).await;
     let (error, check) = match answer {
         Ok(check) => (None, check),
         Err(error) => (Some(error), GetCheckResponse::default()),
     };
     ReplicaCheck {
-        node_id,
-        client_address,
+        node_id: replica.id(),
+        client_address: replica.report.address.clone(),
         state_hash: (full && error.is_none()).then_some(check.state_hash),
         tables: if full {
             check.tables.into_iter().map(TableView::from).collect()
@@ -132,7 +104,7 @@ async fn check_one(
 
 async fn get_check(
     client: &Client,
-    address: &str,
+    replica: &ReplicaVerdict,
     index: u64,
     timeout: Duration,
 ) -> Result<GetCheckResponse, String> {
@@ -140,19 +112,12 @@ async fn get_check(
         index,
         timeout_ms: u32::try_from(timeout.as_millis()).unwrap_or(u32::MAX),
     };
-    let replica = client
-        .channel_to(address)
-        .await
-        .map_err(|error| root_of(&error))?;
     // The replica itself gives up at `timeout`, with a better message.
-    let call = within(request, timeout + Duration::from_secs(2));
-    match admin(replica).get_check(call).await {
-        Ok(check) if check.get_ref().index == index => Ok(check.into_inner()),
-        Ok(check) => Err(format!(
-            "responded for log index {} instead",
-            check.get_ref().index
-        )),
-        Err(status) => Err(status.message().to_owned()),
+    let limit = timeout + Duration::from_secs(2);
+    let send = async |mut admin: survey::Admin, request| admin.get_check(request).await;
+    match survey::ask(client, replica, request, limit, send).await? {
+        check if check.index == index => Ok(check),
+        check => Err(format!("responded for log index {} instead", check.index)),
     }
 }
 

@@ -1,4 +1,4 @@
-//! `quorate console`: serves the web console on a local port, and proxies its requests to a reachable replica with the
+//! `quorate console`: serves the web console on a local port, and proxies its requests to a replica that serves, with the
 //! command's credentials.
 //!
 //! Only the user who ran the command may use these credentials. Other web pages lack the key in the link, and requests
@@ -8,7 +8,6 @@
 use std::net::Ipv4Addr;
 use std::process::Stdio;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use axum::body::Body;
@@ -17,17 +16,18 @@ use axum::http::uri::Authority;
 use axum::http::{HeaderMap, Method, StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
 use futures::future::poll_fn;
+use quorate_membership::verdict::{self, Verdict, judge};
 use quorate_rpc::refusal::over_http;
 use quorate_rpc::{Client, LeaderChannel, with_causes};
 use quorate_server::console::{self, Sender};
 use serde::Serialize;
 use tokio::net::TcpListener;
 use tokio::process::Command;
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, watch};
 use tokio::time::{sleep, timeout};
 use tonic::codegen::Service;
 
-use super::status::ask_all_admitted;
+use super::survey;
 use crate::answer::{CommandOutput, OutputFormat};
 use crate::context::Context;
 use crate::error::CliError;
@@ -39,9 +39,9 @@ const API: &str = "/api/v1/";
 const KEY: &str = "/key";
 /// Longest key in bytes.
 const KEY_BYTES_MAX: usize = 100;
-/// How long a replica may take to answer a call that only reads. Then another one is asked.
-const READ_TIMEOUT: Duration = Duration::from_secs(4);
-/// The same for all other calls, which are made once.
+/// Time between two surveys of the replicas.
+const SURVEY_INTERVAL: Duration = Duration::from_secs(1);
+/// How long a request may take. The page has shorter limits for reads.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long a browser may take to say that it can't be started. Some stay in the foreground.
 const BROWSER_TIMEOUT: Duration = Duration::from_secs(2);
@@ -72,10 +72,8 @@ pub(crate) async fn run(
     output: OutputFormat,
 ) -> Result<CommandOutput, CliError> {
     let client = context.with_min_timeout(CHANGE_TIMEOUT).patient_client()?;
-    let answers = ask_all_admitted(&client).await?;
-    let (answering, silent): (Vec<_>, Vec<_>) =
-        answers.into_iter().partition(|(_, answer)| answer.is_ok());
-    if answering.is_empty() {
+    let verdict = survey::verdict(&client).await?;
+    if verdict.endpoints().is_empty() {
         let problem = anyhow::anyhow!("no replica is reachable");
         return Err(CliError::unavailable(problem).hint("see `quorate status` for details"));
     }
@@ -85,12 +83,10 @@ pub(crate) async fn run(
         CliError::failed(error).context(format!("cannot listen on local port {}", args.port))
     })?;
     let port = listener.local_addr()?.port();
-    let replicas = answering.into_iter().chain(silent);
-    let addresses = replicas.map(|(address, _)| address).collect();
-    let (link_key, page) = LocalPage::new(client, addresses);
+    let (link_key, page) = LocalPage::new(client, verdict);
     let app = axum::Router::new()
         .fallback(answer)
-        .with_state(Arc::new(page));
+        .with_state(page.clone());
     let serving = axum::serve(listener, app).with_graceful_shutdown(stop.clone().cancelled_owned());
     let link = format!("http://127.0.0.1:{port}/#key={link_key}");
     let opening = async {
@@ -118,6 +114,7 @@ pub(crate) async fn run(
         served = async { serving.await } => served?,
         told = opening => told?,
         () = ended => {}
+        () = page.follow() => {}
     }
     Ok(CommandOutput::silent())
 }
@@ -147,9 +144,8 @@ async fn open(link: &str) -> bool {
 /// The page of this machine, and the replicas that answer for it.
 struct LocalPage {
     client: Client,
-    addresses: Vec<String>,
-    /// The place among the addresses of the replica that answered last.
-    current: AtomicUsize,
+    /// The replica that gets the requests, and the latest verdict.
+    route: watch::Sender<(String, Verdict)>,
     /// The key in the link, until it is exchanged.
     link_key: Mutex<Option<String>>,
     /// The key of the page.
@@ -158,16 +154,41 @@ struct LocalPage {
 
 impl LocalPage {
     /// The page, and the key for its link.
-    fn new(client: Client, addresses: Vec<String>) -> (String, Self) {
+    fn new(client: Client, verdict: Verdict) -> (String, Arc<Self>) {
         let [link_key, key] = [(); 2].map(|()| format!("{:032x}", rand::random::<u128>()));
         let page = Self {
             client,
-            addresses,
-            current: AtomicUsize::new(0),
+            route: watch::Sender::new((verdict.endpoints().pop().unwrap_or_default(), verdict)),
             link_key: Mutex::new(Some(link_key.clone())),
             key,
         };
-        (link_key, page)
+        (link_key, Arc::new(page))
+    }
+
+    /// Moves to another replica whenever the current one does not serve.
+    async fn follow(&self) {
+        let (mut addresses, cluster) = (
+            self.client.endpoints(),
+            self.route.borrow().1.cluster.cluster_id.clone(),
+        );
+        loop {
+            sleep(SURVEY_INTERVAL).await;
+            let (current, last) = self.route.borrow().clone();
+            addresses.extend(last.endpoints());
+            addresses.sort();
+            addresses.dedup();
+            let (mut reports, _) = survey::survey(&self.client, addresses.clone()).await;
+            // The page stays with its cluster.
+            for report in &mut reports {
+                report.is_given = cluster.is_empty() || report.of_cluster(&cluster).is_some();
+            }
+            let verdict = judge(&reports);
+            let best = verdict
+                .endpoints()
+                .into_iter()
+                .max_by_key(|it| *it == current);
+            self.route.send_replace((best.unwrap_or(current), verdict));
+        }
     }
 
     /// Whether a request has the page's key.
@@ -194,56 +215,34 @@ impl LocalPage {
         self.key.clone().into_response()
     }
 
-    /// Hands a call on. One that only reads goes from replica to replica until one answers.
+    /// Passes a request on, once. The page repeats its reads.
     async fn hand_on(&self, request: Request) -> Response {
         let (head, body) = request.into_parts();
-        let first = self.current.load(Ordering::Relaxed);
-        let kind = head.headers.get(header::CONTENT_TYPE).cloned();
-        let call = |body| {
-            let mut call = Request::new(body);
-            *call.method_mut() = head.method.clone();
-            *call.uri_mut() = head.uri.clone();
-            if let Some(kind) = &kind {
-                call.headers_mut()
-                    .insert(header::CONTENT_TYPE, kind.clone());
-            }
-            call
+        let (address, verdict) = self.route.borrow().clone();
+        // Neither side of a split sees the other.
+        if head.uri.path() == "/api/v1/replicas" && verdict.state == verdict::State::Split {
+            let list = serde_json::json!({ "replicas": [], "verdict": verdict.to_proto() });
+            return axum::Json(list).into_response();
+        }
+        let (body, effect) = match head.method.is_safe() {
+            true => (tonic::body::Body::empty(), ""),
+            false => (
+                tonic::body::Body::new(body),
+                "; it may have been applied, so check before you retry",
+            ),
         };
-        if !head.method.is_safe() {
-            let address = &self.addresses[first];
-            let answer = self.ask(address, call(tonic::body::Body::new(body)));
-            return match timeout(CHANGE_TIMEOUT, answer).await {
-                Ok(Ok(answer)) => answer,
-                Ok(Err(problem)) => refuse(
-                    StatusCode::BAD_GATEWAY,
-                    &format!(
-                        "{problem}; the request may have been applied, so check before you retry"
-                    ),
-                ),
-                Err(_) => refuse(
-                    StatusCode::GATEWAY_TIMEOUT,
-                    "the request timed out; it may have been applied, so check before you retry",
-                ),
-            };
-        }
-        let mut problems = Vec::new();
-        for step in 0..self.addresses.len() {
-            let at = (first + step) % self.addresses.len();
-            let address = &self.addresses[at];
-            let answer = self.ask(address, call(tonic::body::Body::empty()));
-            match timeout(READ_TIMEOUT, answer).await {
-                Ok(Ok(answer)) => {
-                    self.current.store(at, Ordering::Relaxed);
-                    return answer;
-                }
-                Ok(Err(problem)) => problems.push(problem),
-                Err(_) => {
-                    problems.push(format!("{address} did not respond within {READ_TIMEOUT:?}"))
-                }
-            }
-        }
-        let problem = format!("no replica is reachable: {}", problems.join("; "));
-        refuse(StatusCode::SERVICE_UNAVAILABLE, &problem)
+        let mut call = Request::new(body);
+        (*call.method_mut(), *call.uri_mut()) = (head.method, head.uri);
+        let kind = head.headers.get(header::CONTENT_TYPE).cloned();
+        call.headers_mut()
+            .extend(kind.map(|it| (header::CONTENT_TYPE, it)));
+        let (code, problem) = match timeout(CHANGE_TIMEOUT, self.ask(&address, call)).await {
+            Ok(Ok(response)) => return response,
+            Ok(Err(problem)) if effect.is_empty() => (StatusCode::SERVICE_UNAVAILABLE, problem),
+            Ok(Err(problem)) => (StatusCode::BAD_GATEWAY, problem),
+            Err(_) => (StatusCode::GATEWAY_TIMEOUT, "it timed out".to_owned()),
+        };
+        refuse(code, &format!("the request failed: {problem}{effect}"))
     }
 
     /// The answer of one replica, or why there is none.
@@ -310,11 +309,18 @@ mod tests {
 
     use super::*;
 
-    /// A page before these replicas, and the key for its link.
-    fn page(addresses: &[String]) -> (String, Arc<LocalPage>) {
-        let client = Client::new(addresses.to_vec(), ClientOptions::default()).unwrap();
-        let (key, page) = LocalPage::new(client, addresses.to_vec());
-        (key, Arc::new(page))
+    /// A page before a dead and a live replica, and the key for its link.
+    fn page([dead, live]: &[String; 2]) -> (String, Arc<LocalPage>) {
+        let client = Client::new([dead.clone(), live.clone()], ClientOptions::default()).unwrap();
+        let reports = [
+            (dead, Err("refused".to_owned())),
+            (live, Ok(Default::default())),
+        ];
+        let reports = reports.map(|(address, status)| verdict::Report {
+            is_given: true,
+            ..verdict::Report::new(address, status)
+        });
+        LocalPage::new(client, judge(&reports))
     }
 
     async fn ask(

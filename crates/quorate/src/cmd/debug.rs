@@ -11,15 +11,15 @@ use clap::Parser;
 use futures::StreamExt;
 use futures::future::join_all;
 use futures::stream::FuturesUnordered;
+use quorate_membership::verdict::{ReplicaVerdict, State};
 use quorate_rpc::Client;
 use quorate_rpc::proto::quorate::admin::{DiagnoseRequest, DiagnoseResponse};
 use serde::Serialize;
 use serde_json::Value;
 
-use super::status::{ask_all_admitted, root_of};
 use super::{
-    admin, audit, channels, collections, compactions, events, gc, history, index, member, nodes,
-    segments, status, within,
+    audit, channels, collections, compactions, events, gc, history, index, member, nodes, segments,
+    status, survey,
 };
 use crate::answer::{CommandOutput, OutputFormat, bytes};
 use crate::cli::{Args as CommandLine, Command};
@@ -108,16 +108,16 @@ struct Written {
 pub(crate) async fn run(context: &Context, args: Args) -> Result<CommandOutput, CliError> {
     let client = context.client()?;
     quorate_runtime::stderr::tell!("collecting settings, metrics and logs from the replicas …");
-    let answers = ask_all_admitted(&client).await?;
-    if answers.values().all(Result::is_err) {
+    let verdict = survey::verdict(&client).await?;
+    if verdict.state == State::Unknown {
         let problem = anyhow::anyhow!("cannot write a debug bundle: no replica is reachable");
         return Err(CliError::unavailable(problem).hint("see `quorate status` for details"));
     }
     let mut left_out: Vec<String> = LEFT_OUT.map(str::to_owned).into();
     let client = &client;
-    let told = answers
-        .keys()
-        .map(|address| async move { (address.clone(), diagnose(client, address).await) });
+    let told = verdict
+        .started()
+        .map(|it| async move { (it.report.address.clone(), diagnose(client, it).await) });
     let mut replicas = BTreeMap::new();
     for (address, told) in join_all(told).await {
         match told {
@@ -167,7 +167,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<CommandOutput, 
         written.file.display(),
         bytes(size),
         written.replicas,
-        answers.len(),
+        verdict.started().count(),
     );
     for part in &written.left_out {
         text.push_str("\n- ");
@@ -253,21 +253,9 @@ fn write(path: &Path, report: &Report) -> std::io::Result<u64> {
     Ok(writer.get_ref().metadata()?.len())
 }
 
-async fn diagnose(client: &Client, address: &str) -> Result<DiagnoseResponse, String> {
-    let ask = async {
-        let replica = client
-            .channel_to(address)
-            .await
-            .map_err(|error| root_of(&error))?;
-        let request = within(DiagnoseRequest {}, REPLICA_TIMEOUT);
-        match admin(replica).diagnose(request).await {
-            Ok(answer) => Ok(answer.into_inner()),
-            Err(status) => Err(status.message().to_owned()),
-        }
-    };
-    tokio::time::timeout(REPLICA_TIMEOUT, ask)
-        .await
-        .unwrap_or_else(|_| Err(format!("no response within {REPLICA_TIMEOUT:?}")))
+async fn diagnose(client: &Client, replica: &ReplicaVerdict) -> Result<DiagnoseResponse, String> {
+    let send = async |mut admin: survey::Admin, request| admin.diagnose(request).await;
+    survey::ask(client, replica, DiagnoseRequest {}, REPLICA_TIMEOUT, send).await
 }
 
 fn report_of(told: DiagnoseResponse) -> ReplicaReport {

@@ -10,6 +10,7 @@ use quorate_coord::milvus::doctor::{
     DoctorError, EtcdError, KeySource, Patient, examine, find_roots,
 };
 use quorate_coord::outbound::objects::{Objects, StoredObjects};
+use quorate_membership::verdict::{REPLICAS_CHECK, State};
 use quorate_objects::ObjectStoreConfig;
 use quorate_rpc::Retry;
 use quorate_rpc::proto::quorate::doctor::doctor_client::DoctorClient;
@@ -22,7 +23,7 @@ use tonic::Code;
 
 use super::etcd_store::EtcdStore;
 use super::source::Source;
-use super::{objects, status};
+use super::{objects, survey};
 use crate::answer::CommandOutput;
 use crate::context::Context;
 use crate::error::{CliError, Exit};
@@ -77,12 +78,12 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<CommandOutput, 
     let objects = args.object_store.as_deref().map(open_objects).transpose()?;
     let mut report = Report::default();
     let opened = args.source.open(context).await?;
-    let own;
+    let (own, context) = (&mut None, &mut context.clone());
     let source = match &opened {
         Some(opened) => Some(opened.ranges()),
         None => {
             let cluster;
-            (cluster, own) = examine_cluster(context, &args).await?;
+            (cluster, *own) = examine_cluster(context, &args).await?;
             report.cluster = Some(cluster);
             own.as_ref().map(|store| store as &dyn KeySource)
         }
@@ -91,7 +92,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<CommandOutput, 
         Some(source) => examine_milvus(context, source, &args, objects, &mut report).await?,
         None => report
             .not_checked
-            .push("Milvus's metadata: the cluster has no leader".to_owned()),
+            .push("Milvus's metadata: no leader was found".to_owned()),
     }
     if report.cluster.is_none() {
         let text =
@@ -123,11 +124,16 @@ fn open_objects(url: &str) -> Result<Arc<dyn Objects>, CliError> {
     Ok(Arc::new(opened))
 }
 
-/// The cluster's own findings, and its keyspace if it can be read.
+/// The cluster's own findings, and its keyspace if it can be read. Directs `context` to the replicas that serve.
 async fn examine_cluster(
-    context: &Context,
+    context: &mut Context,
     args: &Args,
 ) -> Result<(ClusterReport, Option<EtcdStore>), CliError> {
+    let client = context.client()?;
+    let mut verdict = survey::verdict(&client).await?;
+    if verdict.leader.is_some() {
+        *context = context.with_endpoints(verdict.endpoints());
+    }
     let viewer = context.viewer()?;
     let examined = viewer.call(Retry::Idempotent, |leader| async move {
         DoctorClient::new(leader).examine(ExamineRequest {}).await
@@ -148,33 +154,29 @@ async fn examine_cluster(
             let error = CliError::from(error)
                 .context("cannot check the cluster (for a plain etcd, use --from)");
             return Err(match error.exit() {
-                Exit::Unavailable => error.details(vec![status::UNREACHABLE_HINT.to_owned()]),
+                Exit::Unavailable => error.details(Vec::from_iter(verdict.reason)),
                 _ => error,
             });
         }
     }
-    let statuses = status::ask_all(&context.client()?).await;
-    let responding = statuses
-        .iter()
-        .filter_map(|(address, it)| Some((address, it.as_ref().ok()?)));
-    let Some((_, leader)) = responding.clone().find(|(_, status)| status.leading) else {
+    // An election may have ended meanwhile, or a member may have reconnected.
+    if verdict.state != State::Serving || !verdict.broken_links().is_empty() {
+        verdict = survey::verdict(&client).await?;
+    }
+    // This command may reach replicas that the one it has asked does not.
+    report.findings.retain(|it| it.check != REPLICAS_CHECK);
+    report.findings.splice(0..0, verdict.finding());
+    report.findings.sort_by_key(|it| it.severity != "critical");
+    if !verdict.is_serving {
         return Ok((report, None));
-    };
+    }
     report.serving = true;
+    let leader = &verdict.cluster;
     if leader.segments > 0 {
         examine_files(context, args, leader.object_store.is_some(), &mut report).await?;
     }
-    // Followers first, to spare the leader.
-    let mut ready: Vec<_> = responding
-        .filter(|(_, it)| it.leading || it.health == "ready")
-        .collect();
-    ready.sort_by_key(|(_, status)| status.leading);
-    let endpoints = ready
-        .into_iter()
-        .map(|(address, _)| address.clone())
-        .collect();
     let store = EtcdStore::new(
-        context.with_endpoints(endpoints).client()?,
+        context.with_endpoints(verdict.endpoints()).client()?,
         context.timeout(),
     );
     Ok((report, Some(store)))

@@ -1,9 +1,9 @@
 //! `quorate init`: bootstraps a new cluster.
 
-use quorate_rpc::channel::check_address;
-use quorate_rpc::proto::quorate::admin::{InitRequest, Replica};
+use quorate_rpc::proto::quorate::admin::InitRequest;
 use serde::Serialize;
 
+use super::member::{parse_list, replica};
 use super::{admin, refused, within};
 use crate::answer::CommandOutput;
 use crate::context::Context;
@@ -11,30 +11,9 @@ use crate::error::CliError;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
-    /// Peer address and client address of each replica
-    #[arg(
-        long,
-        required = true,
-        value_delimiter = ',',
-        value_name = "PEER=CLIENT,…",
-        value_parser = parse_member
-    )]
-    members: Vec<Replica>,
-}
-
-fn parse_member(text: &str) -> Result<Replica, String> {
-    let Some((peer, client)) = text.split_once('=') else {
-        return Err("expected PEER=CLIENT, for example 10.0.0.1:13334=10.0.0.1:13333".to_owned());
-    };
-    for address in [peer, client] {
-        check_address(address).map_err(|error| error.to_string())?;
-    }
-    Ok(Replica {
-        node_id: 0,
-        peer_address: peer.to_owned(),
-        client_address: client.to_owned(),
-        voter: true,
-    })
+    /// Host of each replica, or its peer address and client address as PEER=CLIENT
+    #[arg(long, required = true, value_name = "HOST,…")]
+    members: Vec<String>,
 }
 
 #[derive(Debug, Serialize)]
@@ -44,14 +23,13 @@ struct Formed {
 }
 
 pub(crate) async fn run(context: &Context, args: Args) -> Result<CommandOutput, CliError> {
-    let count = args.members.len();
+    let members = Vec::from_iter(parse_list(&args.members)?.iter().map(|it| replica(0, it)));
+    let count = members.len();
     // Any member can be asked; the first one is.
-    let first = args.members[0].client_address.clone();
+    let first = members[0].client_address.clone();
     let at_first = context.with_endpoints_from("--members", vec![first.clone()]);
     let client = at_first.client()?;
-    let request = InitRequest {
-        members: args.members,
-    };
+    let request = InitRequest { members };
     let replica = client.channel_to(&first).await?;
     let reply = admin(replica)
         .init(within(request, context.timeout()))
@@ -78,17 +56,9 @@ mod tests {
         let cluster = FakeCluster::start(1).await;
         let member = format!("127.0.0.1:9={}", cluster.address(0));
         let args = Args {
-            members: vec![parse_member(&member).unwrap()],
+            members: vec![member],
         };
         let answer = run(&cluster.context(), args).await.unwrap();
         assert_eq!(answer.json["cluster_id"], "fake");
-    }
-
-    #[test]
-    fn a_member_is_two_addresses() {
-        assert!(parse_member("a:1=b:2").is_ok());
-        for text in ["a:1", "a:1=b", "a=b:2", "=", "a:1=b:2=c:3"] {
-            assert!(parse_member(text).is_err(), "{text}");
-        }
     }
 }

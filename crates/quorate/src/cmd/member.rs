@@ -6,7 +6,8 @@ mod plan;
 
 use std::time::Duration;
 
-use quorate_rpc::channel::check_address;
+use quorate_membership::verdict::State;
+use quorate_membership::{Phase, list};
 use quorate_rpc::proto::quorate::admin::{
     AddMemberRequest, FindMembersRequest, PromoteMemberRequest, RemoveMemberRequest, Replica,
     TransferLeaderRequest, UpdateMemberRequest,
@@ -15,7 +16,8 @@ use quorate_rpc::{Client, ClientError, Retry};
 use serde::Serialize;
 use tokio::time::Instant;
 
-use super::status::{Answers, ask_all_admitted, is_rejection, request_status};
+use super::status::Standing;
+use super::survey::{self, is_rejection, request_status};
 use super::{admin, refused, within};
 use crate::answer::{CommandOutput, TableColumn, format_table, or_dash};
 use crate::context::Context;
@@ -36,39 +38,39 @@ pub(crate) enum Command {
     Add(AddArgs),
     /// Promote a learner to a voter once it has caught up
     Promote {
-        /// Node id of the replica, from `quorate member list`
+        /// ID of the replica, from `quorate member list`
         node: u64,
     },
     /// Update the addresses of a replica that has moved
     Update {
-        /// Node id of the replica, from `quorate member list`
+        /// ID of the replica, from `quorate member list`
         node: u64,
-        /// New peer address and client address
-        #[arg(value_name = "PEER=CLIENT", value_parser = parse)]
+        /// New host, or peer address and client address as PEER=CLIENT
+        #[arg(value_name = "HOST", value_parser = parse)]
         member: (String, String),
     },
     /// Recover a cluster that has no leader because a majority of its replicas changed addresses
     Relocate {
-        /// New peer address and client address of each replica; at least a majority is required
-        #[arg(value_name = "PEER=CLIENT", value_parser = parse, required = true)]
-        members: Vec<(String, String)>,
+        /// New host of each replica, or PEER=CLIENT; at least a majority is required
+        #[arg(value_name = "HOST", required = true)]
+        members: Vec<String>,
     },
     /// Permanently remove a replica from the cluster
     Remove {
-        /// Node id of the replica, from `quorate member list`
+        /// ID of the replica, from `quorate member list`
         node: u64,
     },
 }
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct AddArgs {
-    /// Peer address and client address of the replica
-    #[arg(value_name = "PEER=CLIENT", value_parser = parse)]
+    /// Host of the replica, or its peer address and client address as PEER=CLIENT
+    #[arg(value_name = "HOST", value_parser = parse)]
     member: (String, String),
     /// Add it as a learner (non-voting); promote it later with `member promote`
     #[arg(long)]
     learner: bool,
-    /// How long to wait for it to catch up: seconds, or a duration such as 30m. On timeout, it remains a learner
+    /// How long to wait for it to catch up: seconds, or a duration such as 30m. The leader continues afterwards
     #[arg(long, default_value_t = 600, value_parser = crate::cli::duration::seconds(1..=u64::MAX))]
     catch_up_timeout: u64,
 }
@@ -77,20 +79,21 @@ pub(crate) struct AddArgs {
 pub(crate) enum LeaderCommand {
     /// Make another replica the leader
     Transfer {
-        /// Node id of the new leader. Default: the replica with the most up-to-date log
+        /// ID of the new leader. Default: the replica with the most up-to-date log
         #[arg(long, value_name = "NODE")]
         to: Option<u64>,
     },
 }
 
 fn parse(text: &str) -> Result<(String, String), String> {
-    let Some((peer, client)) = text.split_once('=') else {
-        return Err("expected PEER=CLIENT, for example 10.0.0.4:13334=10.0.0.4:13333".to_owned());
-    };
-    for address in [peer, client] {
-        check_address(address).map_err(|error| error.to_string())?;
-    }
-    Ok((peer.to_owned(), client.to_owned()))
+    let [member] =
+        <[_; 1]>::try_from(list::addresses(text)?).map_err(|_| "expected one replica")?;
+    Ok(member)
+}
+
+/// The peer and client addresses in all values of an option.
+pub(super) fn parse_list(values: &[String]) -> Result<Vec<(String, String)>, CliError> {
+    list::addresses(&values.join(",")).map_err(CliError::usage)
 }
 
 #[derive(Debug, Serialize)]
@@ -103,6 +106,8 @@ struct MemberView {
     client_address: String,
     applied_index: u64,
     last_log_index: u64,
+    #[serde(flatten)]
+    standing: Standing,
 }
 
 pub(crate) async fn run(context: &Context, command: Command) -> Result<CommandOutput, CliError> {
@@ -111,25 +116,25 @@ pub(crate) async fn run(context: &Context, command: Command) -> Result<CommandOu
     match command {
         Command::List => list(&client()?).await,
         Command::Apply(args) => apply::run(context, args).await,
-        Command::Add(args) => add(&client()?, args).await,
+        Command::Add(args) => add(&context.patient_client()?, args).await,
         Command::Promote { node } => {
             promote(&client()?, node).await?;
             CommandOutput::new(
                 &serde_json::json!({ "node_id": node, "voter": true }),
-                format!("node {node} is now a voter"),
+                format!("replica {node} is now a voter"),
             )
         }
         Command::Update { node, member } => {
-            update(&client()?, node, &member).await?;
+            update(&client()?, &replica(node, &member)).await?;
             CommandOutput::new(
                 &serde_json::json!({ "node_id": node, "peer_address": member.0, "client_address": member.1 }),
                 format!(
-                    "updated the addresses of node {node} to {}={}",
+                    "updated the addresses of replica {node} to {}={}",
                     member.0, member.1
                 ),
             )
         }
-        Command::Relocate { members } => relocate(context, &members).await,
+        Command::Relocate { members } => relocate(context, &parse_list(&members)?).await,
         Command::Remove { node } => remove(&client()?, node).await,
     }
 }
@@ -150,36 +155,50 @@ pub(crate) async fn run_leader(
     };
     let reply = client
         .call(retry, |leader| async move {
-            let request = within(request, CALL_TIMEOUT);
+            let request = timed(request);
             admin(leader).transfer_leader(request).await
         })
         .await?;
     CommandOutput::new(
         &serde_json::json!({ "leader": reply.node_id }),
-        format!("node {} is the leader", reply.node_id),
+        format!("replica {} is the leader", reply.node_id),
     )
 }
 
 async fn list(client: &Client) -> Result<CommandOutput, CliError> {
-    let answers = ask_all_admitted(client).await?;
-    let members = members_of(&answers);
+    let verdict = survey::verdict(client).await?;
+    let members = Vec::from_iter(verdict.members().map(|replica| MemberView {
+        node_id: replica.id(),
+        voter: replica.member.voter,
+        leads: verdict.leader == Some(replica.id()),
+        reachable: replica.status().is_some(),
+        peer_address: replica.member.peer_address.clone(),
+        client_address: replica.member.client_address.clone(),
+        applied_index: replica.status().map_or(0, |it| it.applied_index),
+        last_log_index: replica.status().map_or(0, |it| it.last_log_index),
+        standing: Standing::of(&verdict, replica),
+    }));
     let known = !members.is_empty();
     let columns = [
-        TableColumn::Number("node"),
+        TableColumn::Number("replica"),
         TableColumn::Text("role"),
         TableColumn::Text("peer address"),
         TableColumn::Text("client address"),
         TableColumn::Number("applied"),
         TableColumn::Number("last log"),
+        TableColumn::Text("safe to stop"),
     ];
     let rows = members.iter().map(|member| {
-        let role = match (member.reachable, member.leads, member.voter) {
-            (false, _, true) => "voter, unreachable",
-            (false, _, false) => "learner, unreachable",
-            (true, true, _) => "leader",
-            (true, false, true) => "voter",
-            (true, false, false) => "learner",
+        let (standing, phase) = (&member.standing, member.standing.phase.unwrap_or_default());
+        let role = match member.reachable {
+            _ if member.leads => "leader".to_owned(),
+            false if phase != Phase::Announced.name() => format!("{phase}, unreachable"),
+            _ => phase.to_owned(),
         };
+        let moving = standing
+            .moving_to
+            .iter()
+            .map(|to| format!(", moving to {to}"));
         let number = |value: u64| {
             or_dash(if member.reachable {
                 value.to_string()
@@ -189,47 +208,22 @@ async fn list(client: &Client) -> Result<CommandOutput, CliError> {
         };
         vec![
             member.node_id.to_string(),
-            role.to_owned(),
-            member.peer_address.clone(),
+            role,
+            member.peer_address.clone() + &String::from_iter(moving),
             member.client_address.clone(),
             number(member.applied_index),
             number(member.last_log_index),
+            if standing.may_stop { "yes" } else { "no" }.to_owned(),
         ]
     });
-    let text = if known {
-        format_table(&columns, rows)
-    } else {
-        let reasons: Vec<String> = answers
-            .iter()
-            .filter_map(|(address, answer)| Some(format!("{address}: {}", answer.as_ref().err()?)))
-            .collect();
-        format!("no cluster member responded\n{}", reasons.join("\n"))
+    let mut lines = match known {
+        true => vec![format_table(&columns, rows)],
+        false => Vec::from_iter(verdict.problems().into_iter().map(|it| it.1)),
     };
-    Ok(CommandOutput::new(&members, text)?.exit_unless(known, Exit::Unavailable))
-}
-
-/// The members, as the replica that is furthest ahead lists them.
-fn members_of(answers: &Answers) -> Vec<MemberView> {
-    let statuses = || answers.values().flatten();
-    let Some(best) = statuses().max_by_key(|s| (s.leading, s.term, s.applied_index)) else {
-        return Vec::new();
-    };
-    best.replicas
-        .iter()
-        .map(|member| {
-            let own = statuses().find(|status| status.node_id == member.node_id);
-            MemberView {
-                node_id: member.node_id,
-                voter: member.voter,
-                leads: own.is_some_and(|status| status.leading),
-                reachable: own.is_some(),
-                peer_address: member.peer_address.clone(),
-                client_address: member.client_address.clone(),
-                applied_index: own.map_or(0, |status| status.applied_index),
-                last_log_index: own.map_or(0, |status| status.last_log_index),
-            }
-        })
-        .collect()
+    lines.extend(verdict.reason.clone());
+    let output = CommandOutput::new(&members, lines.join("\n"))?;
+    let output = output.exit_unless(verdict.state != State::Split, Exit::Attention);
+    Ok(output.exit_unless(known, Exit::Unavailable))
 }
 
 async fn add(client: &Client, args: AddArgs) -> Result<CommandOutput, CliError> {
@@ -237,11 +231,11 @@ async fn add(client: &Client, args: AddArgs) -> Result<CommandOutput, CliError> 
     let request = AddMemberRequest {
         peer_address,
         client_address,
-        promote: false,
+        promote: !args.learner,
     };
     let reply = client
         .call(Retry::Idempotent, |leader| {
-            let request = within(request.clone(), CALL_TIMEOUT);
+            let request = timed(request.clone());
             async move { admin(leader).add_member(request).await }
         })
         .await?;
@@ -251,9 +245,13 @@ async fn add(client: &Client, args: AddArgs) -> Result<CommandOutput, CliError> 
         voter = promote_when_caught_up(client, node, args.catch_up_timeout).await?;
     }
     let text = if voter {
-        format!("added node {node} as a voter")
+        format!("added replica {node} as a voter")
+    } else if !args.learner {
+        format!("added replica {node}, which is a learner until it has caught up")
     } else {
-        format!("added node {node} as a learner; promote it with `quorate member promote {node}`")
+        format!(
+            "added replica {node} as a learner; promote it with `quorate member promote {node}`"
+        )
     };
     let value = serde_json::json!({ "node_id": node, "voter": voter });
     Ok(CommandOutput::new(&value, text)?.exit_unless(voter || args.learner, Exit::Failed))
@@ -275,13 +273,11 @@ async fn promote_when_caught_up(
             }
             Err(error) => {
                 let reason = error.to_string();
-                if Instant::now() >= deadline {
+                if std::mem::replace(&mut last, reason.clone()) != reason {
                     quorate_runtime::stderr::tell!("{reason}");
-                    return Ok(false);
                 }
-                if reason != last {
-                    quorate_runtime::stderr::tell!("{reason}");
-                    last = reason;
+                if Instant::now() >= deadline {
+                    return Ok(false);
                 }
             }
         }
@@ -292,30 +288,40 @@ async fn promote_when_caught_up(
 async fn promote(client: &Client, node: u64) -> Result<(), ClientError> {
     client
         .call(Retry::Idempotent, |leader| async move {
-            let request = within(PromoteMemberRequest { node_id: node }, CALL_TIMEOUT);
+            let request = timed(PromoteMemberRequest { node_id: node });
             admin(leader).promote_member(request).await
         })
         .await?;
     Ok(())
 }
 
-async fn update(
-    client: &Client,
-    node: u64,
-    (peer_address, client_address): &(String, String),
-) -> Result<(), ClientError> {
-    let request = UpdateMemberRequest {
-        node_id: node,
-        peer_address: peer_address.clone(),
-        client_address: client_address.clone(),
-    };
-    client
-        .call_within(CALL_TIMEOUT, Retry::Idempotent, |leader| {
-            let request = within(request.clone(), CALL_TIMEOUT);
-            async move { admin(leader).update_member(request).await }
-        })
-        .await?;
-    Ok(())
+fn timed<T>(message: T) -> tonic::Request<T> {
+    within(message, CALL_TIMEOUT)
+}
+
+fn update_request(moved: Replica) -> tonic::Request<UpdateMemberRequest> {
+    timed(UpdateMemberRequest {
+        node_id: moved.node_id,
+        peer_address: moved.peer_address,
+        client_address: moved.client_address,
+    })
+}
+
+async fn update(client: &Client, moved: &Replica) -> Result<(), ClientError> {
+    let request = || update_request(moved.clone());
+    let send = |leader| async move { admin(leader).update_member(request()).await };
+    let updating = client.call_within(CALL_TIMEOUT, Retry::Idempotent, send);
+    updating.await.map(drop)
+}
+
+/// A listed replica as the API describes it.
+pub(super) fn replica(node_id: u64, (peer, client): &(String, String)) -> Replica {
+    Replica {
+        node_id,
+        peer_address: peer.clone(),
+        client_address: client.clone(),
+        voter: false,
+    }
 }
 
 /// Tells each replica where the others are, so that one can be elected, and has that one correct the list of
@@ -329,8 +335,8 @@ async fn relocate(
         .with_endpoints_from("member relocate", addresses)
         .client()?;
     let mut replicas = Vec::new();
-    for (peer_address, client_address) in members {
-        let status = request_status(&client, client_address)
+    for member @ (_, client_address) in members {
+        let status = request_status(&client, client_address, None)
             .await
             .map_err(|status| {
                 let error = match is_rejection(&status) {
@@ -341,30 +347,19 @@ async fn relocate(
                 };
                 error.context(format!("the replica at {client_address}"))
             })?;
-        replicas.push(Replica {
-            node_id: status.node_id,
-            peer_address: peer_address.clone(),
-            client_address: client_address.clone(),
-            ..Replica::default()
-        });
+        replicas.push(replica(status.node_id, member));
     }
     for replica in &replicas {
         let request = FindMembersRequest {
             members: replicas.clone(),
         };
         let mut asked = admin(client.channel_to(&replica.client_address).await?);
-        let told = asked.find_members(within(request, CALL_TIMEOUT)).await;
-        told.map_err(|status| {
-            CliError::failed(anyhow::anyhow!(
-                "the replica at {}: {}",
-                replica.client_address,
-                status.message()
-            ))
-        })?;
+        let told = asked.find_members(timed(request)).await;
+        let name = format!("the replica at {}", replica.client_address);
+        told.map_err(|status| refused(status).context(name))?;
     }
     for replica in &replicas {
-        let moved = (replica.peer_address.clone(), replica.client_address.clone());
-        update(&client, replica.node_id, &moved).await?;
+        update(&client, replica).await?;
     }
     list(&client).await
 }
@@ -372,7 +367,7 @@ async fn relocate(
 async fn remove(client: &Client, node: u64) -> Result<CommandOutput, CliError> {
     let removed = client
         .call(Retry::Idempotent, |leader| async move {
-            let request = within(RemoveMemberRequest { node_id: node }, CALL_TIMEOUT);
+            let request = timed(RemoveMemberRequest { node_id: node });
             admin(leader).remove_member(request).await
         })
         .await;
@@ -385,7 +380,7 @@ async fn remove(client: &Client, node: u64) -> Result<CommandOutput, CliError> {
     }
     CommandOutput::new(
         &serde_json::json!({ "removed": node }),
-        format!("removed node {node}; its process exits automatically"),
+        format!("removed replica {node}; its process exits automatically"),
     )
 }
 
@@ -410,7 +405,7 @@ mod tests {
     #[test]
     fn a_member_is_two_addresses() {
         assert_eq!(parse("a:1=b:2"), Ok(("a:1".to_owned(), "b:2".to_owned())));
-        for text in ["a:1", "a:1=b", "=", ""] {
+        for text in ["a,b", "a:1=b", "=", ""] {
             assert!(parse(text).is_err(), "{text}");
         }
     }

@@ -26,7 +26,7 @@ use super::etcd_file::EtcdFile;
 use super::etcd_store::{EtcdAccess, EtcdStore, NO_END, OrderedKeys};
 use super::source::blocking;
 use super::source::input::EtcdInput;
-use super::{refused, status};
+use super::{refused, survey};
 use crate::answer::CommandOutput;
 use crate::context::Context;
 use crate::error::{CliError, Exit};
@@ -361,14 +361,16 @@ fn text_of(view: &MigrationView) -> String {
 
 /// Where etcd's clients reach this cluster.
 async fn endpoints_of(client: &Client) -> Result<Vec<String>, CliError> {
-    let answers = status::ask_all_admitted(client).await?;
-    let told = answers.values().flatten();
+    let verdict = survey::verdict(client).await?;
+    let reports = || verdict.replicas.iter().map(|it| &it.report);
+    let told = reports().flat_map(|it| &it.status);
     let endpoints = told.map(|status| status.etcd_address.clone());
     let endpoints: Vec<String> = endpoints.filter(|address| !address.is_empty()).collect();
     if !endpoints.is_empty() {
         return Ok(endpoints);
     }
-    if let Some((address, Err(reason))) = answers.iter().max_by_key(|(_, answer)| answer.is_ok()) {
+    let best = reports().max_by_key(|it| it.status.is_ok());
+    if let Some((address, Err(reason))) = best.map(|it| (&it.address, &it.status)) {
         let problem = anyhow::anyhow!("{address} is not responding: {reason}");
         return Err(CliError::unavailable(problem));
     }

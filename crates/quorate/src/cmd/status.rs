@@ -1,17 +1,17 @@
-//! `quorate status`: queries every discoverable replica for its own status.
+//! `quorate status`: shows the verdict on the cluster, and the status of each replica.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures::future::join_all;
+use quorate_membership::Phase;
+use quorate_membership::verdict::{Kind, ReplicaVerdict, State, Verdict};
 use quorate_meta::text::format_duration;
-use quorate_rpc::proto::quorate::admin::{PeerStatus, Port, StatusRequest, StatusResponse};
-use quorate_rpc::{Client, ClientError, causes_of};
+use quorate_rpc::proto::quorate::admin::{ClusterOrigin, PeerStatus, Port};
 use serde::Serialize;
-use tonic::{Code, Status};
 
 use super::running_out::{self, RunningOutView};
-use super::{admin, within};
+use super::survey::{self, REPLICA_TIMEOUT};
 use crate::answer::{
     CommandOutput, TableColumn, format_pairs, format_table, format_timestamp, or_dash,
 };
@@ -29,15 +29,8 @@ pub(crate) struct Args {
     _cluster: bool,
 }
 
-/// How long one replica may take to answer.
-const REPLICA_TIMEOUT: Duration = Duration::from_secs(3);
-
-/// What a leader says of itself while no majority writes its entries.
-const STALLED: &str = "stalled";
-
-/// For a client URL of `quorate etcd`, which is closed while the replica cannot serve.
-pub(super) const UNREACHABLE_HINT: &str = "A replica without a quorum closes its etcd port; its log and /readyz say so. \
-    If a majority of the replicas is lost permanently, stop a surviving one and run `quorate recover`.";
+/// Members connect to one that has just started within this time.
+const RECONNECT_TIME: Duration = Duration::from_millis(1200);
 
 /// One replica, or an address at which none answered.
 #[derive(Debug, Serialize)]
@@ -72,11 +65,38 @@ struct ReplicaView {
     version: String,
     supported_feature_level: u32,
     /// Who can reach what; empty from older releases.
-    ports: Vec<PortView>,
+    ports: Vec<Port>,
     /// Its connections to the other members; empty from older releases.
     peers: Vec<PeerView>,
     /// Its quorate.cluster.autoReplace.
     auto_replace: bool,
+    #[serde(flatten)]
+    standing: Standing,
+}
+
+/// The fields that `status` and `member list` share.
+#[derive(Debug, Serialize)]
+pub(super) struct Standing {
+    /// None if it is no member.
+    pub phase: Option<&'static str>,
+    pub moving_to: Option<String>,
+    /// The replica through which it was asked.
+    via: Option<String>,
+    pub may_stop: bool,
+    may_stop_reason: String,
+}
+
+impl Standing {
+    pub(super) fn of(verdict: &Verdict, replica: &ReplicaVerdict) -> Self {
+        let (may_stop, may_stop_reason) = verdict.may_stop(replica);
+        Self {
+            phase: replica.phase.map(Phase::name),
+            moving_to: replica.moving_to.clone(),
+            via: replica.report.via.clone(),
+            may_stop,
+            may_stop_reason,
+        }
+    }
 }
 
 #[derive(Debug, Serialize)]
@@ -105,24 +125,14 @@ impl PeerView {
     }
 }
 
-#[derive(Clone, Debug, Serialize)]
-struct PortView {
-    purpose: String,
-    address: String,
-    tls: bool,
-    /// Who is let in, and for what.
-    admits: String,
-    /// Whether any client that reaches it may change and drop everything.
-    open: bool,
-}
-
 /// The cluster as its replicas describe it.
 #[derive(Debug, Serialize)]
 struct ClusterView {
     cluster_id: String,
     /// Whether a leader serves, and writes complete.
     serving: bool,
-    /// Why it does not serve.
+    state: &'static str,
+    /// Why the state is not "serving".
     reason: Option<String>,
     term: u64,
     leader: Option<LeaderView>,
@@ -138,7 +148,7 @@ struct ClusterView {
     /// How current the backup is; none without a backup target or a leader.
     backup: Option<BackupView>,
     /// Where the cluster was restored from; none if it was formed empty.
-    origin: Option<OriginView>,
+    origin: Option<ClusterOrigin>,
     /// Problems that need action.
     attention: Vec<String>,
     /// What runs out within 30 days; empty while no leader serves.
@@ -182,24 +192,14 @@ impl BackupView {
     }
 }
 
-#[derive(Debug, Serialize)]
-struct OriginView {
-    /// Empty if an earlier release restored it.
-    cluster_id: String,
-    index: u64,
-    drill: bool,
-}
-
-impl OriginView {
-    fn text(&self) -> String {
-        let source = match self.cluster_id.as_str() {
-            "" => "restored".to_owned(),
-            id => format!("restored from cluster {id} at log index {}", self.index),
-        };
-        match self.drill {
-            true => format!("{source}, as a drill: it makes no backups"),
-            false => source,
-        }
+fn origin_text(origin: &ClusterOrigin) -> String {
+    let source = match origin.cluster_id.as_str() {
+        "" => "restored".to_owned(),
+        id => format!("restored from cluster {id} at log index {}", origin.index),
+    };
+    match origin.drill {
+        true => format!("{source}, as a drill: it makes no backups"),
+        false => source,
     }
 }
 
@@ -209,119 +209,22 @@ struct LeaderView {
     client_address: String,
 }
 
-/// What each address answered.
-pub(super) type Answers = BTreeMap<String, Result<StatusResponse, String>>;
-
-/// Asks the given addresses, and every replica these name, each once.
-pub(super) async fn ask_all(client: &Client) -> Answers {
-    survey(client).await.0
-}
-
-/// Like [`ask_all`], but fails with the cluster's error if it rejects the client's credentials.
-pub(super) async fn ask_all_admitted(client: &Client) -> Result<Answers, CliError> {
-    match survey(client).await {
-        (answers, Some(rejection)) if answers.values().all(Result::is_err) => {
-            Err(ClientError::Refused(rejection).into())
-        }
-        (answers, _) => Ok(answers),
-    }
-}
-
-/// The answers, and a rejection of the client's credentials if there was one.
-async fn survey(client: &Client) -> (Answers, Option<Status>) {
-    let mut rejection = None;
-    let mut answers = Answers::new();
-    let mut known_nodes = BTreeSet::new();
-    let mut to_ask: BTreeSet<String> = client.endpoints().into_iter().collect();
-    // The clusters at the given addresses. A member's listed address may have passed to another one.
-    let mut clusters: Option<BTreeSet<String>> = None;
-    while !to_ask.is_empty() {
-        let asked = join_all(to_ask.iter().map(|address| request_status(client, address))).await;
-        let given = || {
-            asked
-                .iter()
-                .flatten()
-                .map(|it| it.cluster_id.clone())
-                .collect()
-        };
-        let clusters = clusters.get_or_insert_with(given);
-        for (address, answer) in std::mem::take(&mut to_ask).into_iter().zip(asked) {
-            if let Err(status) = &answer
-                && matches!(
-                    status.code(),
-                    Code::Unauthenticated | Code::PermissionDenied
-                )
-            {
-                rejection = Some(status.clone());
-            }
-            let answer = answer.map_err(|status| status.message().to_owned());
-            let answer = answer.and_then(|status| match &status.cluster_id {
-                id if id.is_empty() || clusters.contains(id) => Ok(status),
-                id => Err(format!("a replica of cluster {id} has this address")),
-            });
-            if let Ok(status) = &answer {
-                // A replica reached under a second name is the same replica.
-                if status.node_id != 0 && !known_nodes.insert(status.node_id) {
-                    continue;
-                }
-            }
-            answers.insert(address, answer);
-        }
-        for status in answers.values().flatten() {
-            for replica in &status.replicas {
-                let address = &replica.client_address;
-                let unknown = !known_nodes.contains(&replica.node_id);
-                if unknown && !address.is_empty() && !answers.contains_key(address) {
-                    to_ask.insert(address.clone());
-                }
-            }
-        }
-    }
-    (answers, rejection)
-}
-
-/// Whether a server has responded, but rejects the credentials or lacks the method.
-pub(super) fn is_rejection(status: &Status) -> bool {
-    matches!(
-        status.code(),
-        Code::Unauthenticated | Code::PermissionDenied | Code::Unimplemented
-    )
-}
-
-pub(super) async fn request_status(
-    client: &Client,
-    address: &str,
-) -> Result<StatusResponse, Status> {
-    let ask = async {
-        let replica = client.channel_to(address).await;
-        let replica = replica.map_err(|error| match error {
-            ClientError::Refused(status) => status,
-            error => Status::unavailable(root_of(&error)),
-        })?;
-        let request = within(StatusRequest {}, REPLICA_TIMEOUT);
-        Ok(admin(replica).status(request).await?.into_inner())
-    };
-    let late = || Status::unavailable(format!("no response within {REPLICA_TIMEOUT:?}"));
-    tokio::time::timeout(REPLICA_TIMEOUT, ask)
-        .await
-        .unwrap_or_else(|_| Err(late()))
-}
-
-/// The cause at the root, which for a connection is what the system says.
-pub(super) fn root_of(error: &(dyn std::error::Error + 'static)) -> String {
-    causes_of(error).last().unwrap_or(error).to_string()
-}
-
 pub(crate) async fn run(context: &Context, args: Args) -> Result<CommandOutput, CliError> {
     let client = context.client()?;
-    let mut view = view_of(ask_all_admitted(&client).await?);
+    let mut verdict = survey::verdict(&client).await?;
+    if !verdict.broken_links().is_empty() {
+        tokio::time::sleep(RECONNECT_TIME).await;
+        verdict = survey::verdict(&client).await?;
+    }
+    let mut view = view_of(&verdict);
     if let Some(target) = context.target().get() {
         name_wrong_endpoints(&mut view, target).await;
     }
     if view.serving {
+        let client = context.with_endpoints(verdict.endpoints()).client()?;
         view.running_out = running_out::ask(&client, REPLICA_TIMEOUT).await;
     }
-    let text = text_of(&view);
+    let text = text_of(&view, &verdict);
     let is_well = args.serving || view.attention.is_empty();
     let answer = CommandOutput::new(&view, text)?.exit_unless(is_well, Exit::Attention);
     Ok(answer.exit_unless(view.serving, Exit::Unavailable))
@@ -341,50 +244,23 @@ async fn name_wrong_endpoints(view: &mut ClusterView, target: &Target) {
     .await;
 }
 
-fn view_of(answers: Answers) -> ClusterView {
-    let best = answers
-        .values()
-        .flatten()
-        .max_by_key(|status| (status.leading, status.term, status.applied_index))
-        .cloned()
-        .unwrap_or_default();
-    // The one that leads in the highest term: an older leader may not know of it yet.
-    let leading = answers
-        .iter()
-        .filter_map(|(address, answer)| Some((address, answer.as_ref().ok()?)))
-        .filter(|(_, status)| status.leading)
-        .max_by_key(|(_, status)| status.term);
-    let leader = leading.map(|(address, status)| LeaderView {
-        node_id: status.node_id,
-        client_address: address.clone(),
-    });
-    let reason = match leading {
-        // It answers reads, but no write completes.
-        Some((_, status)) if status.health == STALLED => Some(told(status)),
-        Some(_) => None,
-        None => Some(why_not(&answers, &best)),
-    };
-    let mut replicas: Vec<ReplicaView> = answers
-        .iter()
-        .map(|(address, answer)| replica_view(address, answer, &best))
-        .collect();
-    replicas.sort_by(|a, b| (a.node_id, &a.client_address).cmp(&(b.node_id, &b.client_address)));
-    let reason = reason.map(|reason| lost_quorum(&replicas).unwrap_or(reason));
-    let remarks = replicas
-        .iter()
-        .flat_map(|replica| remarks(replica, reason.is_none(), true));
-    let attention = remarks.filter(|remark| remark.wants_action);
-    let attention = attention.map(|remark| remark.text).collect();
+fn view_of(verdict: &Verdict) -> ClusterView {
+    let best = verdict.cluster.clone();
+    let leader = verdict.members().find(|it| Some(it.id()) == verdict.leader);
+    let replicas = Vec::from_iter(verdict.replicas.iter().map(|it| replica_view(verdict, it)));
+    let problems = verdict.problems().into_iter();
+    let faults = problems.filter(|it| it.0 != Kind::Note).map(|it| it.1);
+    let split = (verdict.state == State::Split).then(|| verdict.reason.clone());
+    let attention = split.flatten().into_iter().chain(faults).collect();
     ClusterView {
-        term: answers
-            .values()
-            .flatten()
-            .map(|s| s.term)
-            .max()
-            .unwrap_or(0),
-        serving: reason.is_none(),
-        reason,
-        leader,
+        term: replicas.iter().map(|it| it.term).max().unwrap_or(0),
+        serving: verdict.is_serving,
+        state: verdict.state.names().0,
+        reason: verdict.reason.clone(),
+        leader: leader.map(|it| LeaderView {
+            node_id: it.id(),
+            client_address: it.report.address.clone(),
+        }),
         replicas,
         cluster_id: best.cluster_id,
         collections: best.collections,
@@ -403,130 +279,28 @@ fn view_of(answers: Answers) -> ClusterView {
             verified_ms: Some(it.verified_ms).filter(|ms| *ms > 0),
             verification_problem: it.verification_problem,
         }),
-        origin: best.origin.map(|it| OriginView {
-            cluster_id: it.cluster_id,
-            index: it.index,
-            drill: it.drill,
-        }),
+        origin: best.origin,
         attention,
         running_out: Vec::new(),
     }
 }
 
-/// Something that is not as it should be.
-struct Remark {
-    text: String,
-    /// It does not resolve automatically.
-    wants_action: bool,
-}
-
-/// What is wrong with a replica. Without a leader, the text leaves out its health: all replicas give the same reason.
-fn remarks(replica: &ReplicaView, is_serving: bool, with_health: bool) -> Vec<Remark> {
-    let address = &replica.client_address;
-    // `--endpoints` may name others.
-    let is_member = !replica.peer_address.is_empty();
-    let remark = |text: String, wants_action| Remark { text, wants_action };
-    let mut remarks = Vec::new();
-    if let Some(mistake) = &replica.mistake {
-        return vec![remark(format!("{mistake}; correct --endpoints"), false)];
-    }
-    match (&replica.error, replica.health.as_str()) {
-        (Some(error), _) => {
-            remarks.push(remark(
-                format!("{address} is not responding: {error}"),
-                is_member,
-            ));
-        }
-        (None, _) if is_member && !replica.takes_part => {
-            let node = replica.node_id;
-            let remedy = match (is_serving, replica.auto_replace) {
-                // Without a quorum, no member can be removed.
-                (false, _) => String::new(),
-                (true, true) => {
-                    ": the leader replaces it, unless the alarm replacement-stopped says why not"
-                        .to_owned()
-                }
-                (true, false) => format!(
-                    ": run `quorate member remove {node}`, then add the replica again with `quorate member add`"
-                ),
-            };
-            let text =
-                format!("{address} was node {node}, but its data directory is now empty{remedy}");
-            remarks.push(remark(text, true));
-        }
-        (None, "" | "ready") => {}
-        (None, health) if with_health => {
-            let passes = matches!(health, "starting" | "catching-up" | "stopping");
-            let reason = &replica.health_reason;
-            let text = format!("{address} is not ready: {health}: {reason}");
-            remarks.push(remark(text, is_member && !passes));
-        }
-        (None, _) => {}
-    }
-    let alarms = replica.alarms.iter();
-    remarks.extend(alarms.map(|alarm| remark(format!("{address}: {alarm}"), true)));
-    remarks
-}
-
-/// The reason and the remedy, if so many voters have lost their data that the others are no quorum.
-fn lost_quorum(replicas: &[ReplicaView]) -> Option<String> {
-    let voters = || replicas.iter().filter(|replica| replica.voter);
-    let lost = voters().filter(|it| it.reachable && !it.takes_part).count();
-    let survivor = voters()
-        .filter(|it| it.takes_part)
-        .max_by_key(|it| (it.term, it.last_log_index))?;
-    let all = voters().count();
-    (lost > 0 && all - lost <= all / 2).then(|| {
-        format!(
-            "no-quorum: {lost} of {all} voters have lost their data, so no member can be replaced. Bring their volumes \
-             back, or stop {}, run `quorate recover` on it, start it, and add the others with `quorate member apply`",
-            survivor.client_address
-        )
-    })
-}
-
-/// Why the cluster does not serve, as far as the answers show.
-fn why_not(answers: &Answers, best: &StatusResponse) -> String {
-    if answers.values().all(Result::is_err) {
-        return "no replica is reachable".to_owned();
-    }
-    match best.health.as_str() {
-        // From an older release, or one that has just heard of a leader.
-        "" | "ready" | "catching-up" => "no leader is serving".to_owned(),
-        _ => told(best),
-    }
-}
-
-/// What a replica that is not ready says of itself.
-fn told(status: &StatusResponse) -> String {
-    format!("{}: {}", status.health, status.health_reason)
-}
-
-fn replica_view(
-    address: &str,
-    answer: &Result<StatusResponse, String>,
-    best: &StatusResponse,
-) -> ReplicaView {
-    let status = answer.clone().unwrap_or_default();
-    let member = best.replicas.iter().find(|replica| {
-        if status.node_id == 0 {
-            replica.client_address == address
-        } else {
-            replica.node_id == status.node_id
-        }
-    });
+fn replica_view(verdict: &Verdict, replica: &ReplicaVerdict) -> ReplicaView {
+    let report = &replica.report;
+    let status = report.status.clone().unwrap_or_default();
     ReplicaView {
-        client_address: address.to_owned(),
+        standing: Standing::of(verdict, replica),
+        client_address: report.address.clone(),
         etcd_address: status.etcd_address,
-        reachable: answer.is_ok(),
-        takes_part: member.is_some_and(|member| member.node_id == status.node_id),
-        error: answer.as_ref().err().cloned(),
+        reachable: report.status.is_ok(),
+        takes_part: replica.status().is_some(),
+        error: report.status.as_ref().err().cloned(),
         mistake: None,
         health: status.health,
         health_reason: status.health_reason,
-        node_id: member.map_or(status.node_id, |member| member.node_id),
-        peer_address: member.map_or_else(String::new, |member| member.peer_address.clone()),
-        voter: member.is_some_and(|member| member.voter),
+        node_id: replica.id(),
+        peer_address: replica.member.peer_address.clone(),
+        voter: replica.member.voter,
         role: status.role,
         leading: status.leading,
         term: status.term,
@@ -541,19 +315,9 @@ fn replica_view(
         alarms: status.alarms,
         version: status.version,
         supported_feature_level: status.supported_feature_level,
-        ports: status.ports.into_iter().map(port_view).collect(),
+        ports: status.ports,
         peers: status.peers.into_iter().map(PeerView::of).collect(),
         auto_replace: status.auto_replace,
-    }
-}
-
-fn port_view(port: Port) -> PortView {
-    PortView {
-        purpose: port.purpose,
-        address: port.address,
-        tls: port.tls,
-        admits: port.admits,
-        open: port.open,
     }
 }
 
@@ -579,10 +343,12 @@ fn ports_of(replicas: &[ReplicaView]) -> String {
     format!("\n{}\n", format_table(&columns, rows))
 }
 
-fn text_of(view: &ClusterView) -> String {
+fn text_of(view: &ClusterView, verdict: &Verdict) -> String {
+    let is_known = !matches!(verdict.state, State::CutOff | State::Unknown | State::Split);
     let leader = match &view.leader {
         Some(leader) => format!("replica {} at {}", leader.node_id, leader.client_address),
-        None => "none".to_owned(),
+        None if is_known => "none".to_owned(),
+        None => "unknown".to_owned(),
     };
     let is_spare = |replica: &&ReplicaView| replica.peer_address.is_empty();
     let replicas = || view.replicas.iter().filter(|one| one.mistake.is_none());
@@ -596,7 +362,7 @@ fn text_of(view: &ClusterView) -> String {
             "state",
             match &view.reason {
                 None => "serving".to_owned(),
-                Some(reason) => format!("not serving: {reason}"),
+                Some(reason) => format!("{}: {reason}", verdict.state.names().1),
             },
         ),
         (
@@ -607,7 +373,14 @@ fn text_of(view: &ClusterView) -> String {
     ];
     // Without a cluster there is nothing to count.
     if !view.cluster_id.is_empty() {
+        let safe = replicas().filter(|it| it.takes_part && it.standing.may_stop);
+        let safe = match &Vec::from_iter(safe.map(|it| it.node_id.to_string())).join(" or ")[..] {
+            "" => "none".to_owned(),
+            ids => format!("replica {ids}"),
+        };
         summary.extend([
+            ("seen from", verdict.viewpoint()),
+            ("safe to stop", safe),
             ("term", view.term.to_string()),
             ("collections", view.collections.to_string()),
             (
@@ -624,7 +397,7 @@ fn text_of(view: &ClusterView) -> String {
             summary.push(("index nodes", view.index_nodes.to_string()));
         }
     }
-    summary.extend(view.origin.as_ref().map(|origin| ("origin", origin.text())));
+    summary.extend(view.origin.as_ref().map(|it| ("origin", origin_text(it))));
     if let Some(backup) = &view.backup {
         summary.extend([
             ("backup", backup.text()),
@@ -645,16 +418,24 @@ fn text_of(view: &ClusterView) -> String {
         TableColumn::Text("round trip to"),
     ];
     let rows = replicas().map(|replica| {
+        let is_announced = replica.standing.phase == Some(Phase::Announced.name());
         let mut row = vec![
             or_dash(if replica.node_id == 0 {
                 String::new()
             } else {
                 replica.node_id.to_string()
             }),
-            replica.client_address.clone(),
+            match is_announced {
+                true => replica.peer_address.clone(),
+                false => replica.client_address.clone(),
+            },
         ];
         match &replica.error {
-            Some(_) => row.push("DOWN".to_owned()),
+            Some(_) if is_announced => row.push("not started".to_owned()),
+            Some(_) if is_known && verdict.leader != Some(replica.node_id) => {
+                row.push("DOWN".to_owned())
+            }
+            Some(_) => row.push("unknown".to_owned()),
             None => row.extend([
                 match (replica.leading, replica.role.as_str()) {
                     (false, "leader") => "leader (not serving)".to_owned(),
@@ -676,19 +457,17 @@ fn text_of(view: &ClusterView) -> String {
         format_table(&columns, rows),
         ports_of(&view.replicas)
     );
-    let remarks = view
-        .replicas
-        .iter()
-        .flat_map(|one| remarks(one, view.serving, view.serving));
-    for remark in remarks {
-        text.push('\n');
-        text.push_str(&remark.text);
+    let mut lines = Vec::from_iter(verdict.problems().into_iter().map(|it| it.1));
+    for replica in &view.replicas {
+        if let Some(mistake) = &replica.mistake {
+            lines.retain(|line| !line.starts_with(&format!("{} ", replica.client_address)));
+            lines.push(format!("{mistake}; correct --endpoints"));
+        }
     }
-    if view.replicas.iter().all(|one| !one.reachable) {
-        text.push('\n');
-        text.push_str(UNREACHABLE_HINT);
-    }
-    for line in running_out::lines(&view.running_out) {
+    for line in lines
+        .into_iter()
+        .chain(running_out::lines(&view.running_out))
+    {
         text.push('\n');
         text.push_str(&line);
     }

@@ -178,7 +178,7 @@ impl Consensus {
     fn is_quorum(&self, chosen: impl Fn(MemberId) -> bool) -> bool {
         self.voter_sets().iter().all(|voters| {
             let own = |id: &&MemberId| **id == self.node_id() || chosen(**id);
-            voters.iter().filter(own).count() > voters.len() / 2
+            voters.iter().filter(own).count() >= super::quorum(voters.len())
         })
     }
 

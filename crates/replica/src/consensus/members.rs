@@ -11,6 +11,7 @@ use quorate_raft_store::{Member, MemberId, TypeConfig};
 
 use super::{Consensus, stopped};
 use crate::error::{ConsensusError, Result};
+use crate::transport::SentRequest;
 
 /// A member counts as down after this many longest election timeouts without an acknowledgement.
 const DOWN_TIMEOUTS: u32 = 5;
@@ -28,28 +29,9 @@ pub struct MembershipView {
     pub changing: bool,
 }
 
-impl MembershipView {
-    /// Checks that a majority of these voters is up.
-    ///
-    /// # Errors
-    /// Which voters are down, for people.
-    pub fn must_have_quorum(&self, voters: &BTreeSet<MemberId>) -> std::result::Result<(), String> {
-        let up = voters.intersection(&self.up).count();
-        let quorum = voters.len() / 2 + 1;
-        if up >= quorum {
-            return Ok(());
-        }
-        let down: Vec<String> = voters
-            .difference(&self.up)
-            .map(ToString::to_string)
-            .collect();
-        Err(format!(
-            "the cluster would lose its quorum: it would have {} voters, of which {quorum} must be up, but only {up} \
-             would be (down: {})",
-            voters.len(),
-            down.join(", ")
-        ))
-    }
+/// How many of this number of voters are a majority.
+pub fn quorum(voters: usize) -> usize {
+    voters / 2 + 1
 }
 
 /// A change of the members.
@@ -59,10 +41,8 @@ pub enum MembershipChange {
     AddLearner(MemberId, Member),
     /// Gives a member a vote.
     Promote(MemberId),
-    /// Removes a member that has a vote.
-    RemoveVoter(MemberId),
-    /// Removes a member that has none.
-    RemoveLearner(MemberId),
+    /// Removes a member.
+    Remove(MemberId),
     /// Removes the first member, and adds the second without a vote.
     Replace(MemberId, MemberId, Member),
 }
@@ -114,19 +94,26 @@ impl Consensus {
     /// # Errors
     /// This replica does not lead.
     pub fn membership_view(&self) -> Result<MembershipView> {
-        self.members_up_within(self.timing().election_max * DOWN_TIMEOUTS)
+        let time = self.timing().election_max * DOWN_TIMEOUTS;
+        self.view_with(|sent| self.acks.now() < sent.at + time)
     }
 
-    /// The same, but a member is up only if it has acknowledged what was sent after `since`. So one that has just died
-    /// is down.
+    /// Sends a heartbeat to every member. Returns the mark for [`membership_view_since`](Self::membership_view_since).
+    pub fn poll_members(&self) -> u64 {
+        let mark = self.acks.mark();
+        self.heartbeats.send_now();
+        mark
+    }
+
+    /// The members, of which only those are up that have acknowledged a request sent after `mark`.
     ///
     /// # Errors
     /// This replica does not lead.
-    pub fn membership_view_since(&self, since: tokio::time::Instant) -> Result<MembershipView> {
-        self.members_up_within(since.elapsed())
+    pub fn membership_view_since(&self, mark: u64) -> Result<MembershipView> {
+        self.view_with(|sent| sent.order > mark)
     }
 
-    fn members_up_within(&self, time: Duration) -> Result<MembershipView> {
+    fn view_with(&self, is_recent: impl Fn(SentRequest) -> bool) -> Result<MembershipView> {
         let metrics = self.metrics();
         if metrics.replication.is_none() {
             return Err(ConsensusError::NotLeader {
@@ -135,7 +122,7 @@ impl Consensus {
         }
         let is_up = |id: &MemberId| {
             let answered = self.acks.answered_by(*id, metrics.current_term);
-            answered.is_some_and(|sent| self.acks.now() < sent.at + time)
+            answered.is_some_and(&is_recent)
         };
         let membership = metrics.membership_config.membership();
         let mut up: BTreeSet<MemberId> = membership
@@ -165,7 +152,7 @@ impl Consensus {
         if let MembershipChange::Replace(old, ..) = &change
             && current.membership().get_node(old).is_none()
         {
-            return Err(refused(format!("node {old} is not a member")));
+            return Err(refused(format!("replica {old} is not a member")));
         }
         let entries =
             entries(current.membership(), change).map_err(|error| refused(error.to_string()))?;
@@ -257,7 +244,7 @@ impl Consensus {
         let Ok(group) = self.membership_view() else {
             return true;
         };
-        let quorum = group.voters.len() / 2 + 1;
+        let quorum = quorum(group.voters.len());
         let mut others = group.voters;
         others.remove(&self.node_id());
         if others.is_empty() {
@@ -276,50 +263,6 @@ impl Consensus {
         };
         let wait = self.raft.wait(Some(timeout));
         wait.metrics(have_all, "others have the log").await.is_ok()
-    }
-
-    /// Waits until a majority of these voters has every entry that this leader has now.
-    ///
-    /// # Errors
-    /// How far the others have come, for people.
-    pub async fn wait_replicated_to(
-        &self,
-        voters: &BTreeSet<MemberId>,
-        timeout: Duration,
-    ) -> std::result::Result<(), String> {
-        let own = self.node_id();
-        let last = self.metrics().last_log_index.unwrap_or(0);
-        let quorum = voters.len() / 2 + 1;
-        let has_all = |metrics: &RaftMetrics<TypeConfig>, node: MemberId| {
-            node == own || progress(metrics, node).0 >= last
-        };
-        let is_held = |metrics: &RaftMetrics<TypeConfig>| {
-            voters
-                .iter()
-                .filter(|node| has_all(metrics, **node))
-                .count()
-                >= quorum
-        };
-        let wait = self.raft.wait(Some(timeout));
-        if wait
-            .metrics(is_held, "a majority has the log")
-            .await
-            .is_ok()
-        {
-            return Ok(());
-        }
-        let metrics = self.metrics();
-        let lagging = voters.iter().filter(|node| !has_all(&metrics, **node));
-        let lagging = lagging.map(|node| {
-            let (matched, _) = progress(&metrics, *node);
-            format!("node {node} is at log index {matched} of {last}")
-        });
-        Err(format!(
-            "the cluster would have {} voters, of which {quorum} must have the whole log, but {}; try again when they \
-             have caught up",
-            voters.len(),
-            lagging.collect::<Vec<_>>().join(", ")
-        ))
     }
 }
 
@@ -382,7 +325,7 @@ fn changed(
         MembershipChange::Promote(id) => {
             voters.insert(id);
         }
-        MembershipChange::RemoveVoter(id) | MembershipChange::RemoveLearner(id) => {
+        MembershipChange::Remove(id) => {
             voters.remove(&id);
             members.remove(&id);
         }
@@ -415,28 +358,6 @@ mod tests {
         of.iter().copied().map(MemberId).collect()
     }
 
-    fn group(voters: &[u64], up: &[u64]) -> MembershipView {
-        MembershipView {
-            voters: ids(voters),
-            members: BTreeMap::new(),
-            up: ids(up),
-            changing: false,
-        }
-    }
-
-    #[test]
-    fn a_majority_of_the_new_voters_must_be_up() {
-        let three = group(&[1, 2, 3], &[1, 2]);
-        assert_eq!(three.must_have_quorum(&three.voters), Ok(()));
-        // Without node 2, nodes 1 and 3 would have to agree, and 3 is down.
-        let reason = three.must_have_quorum(&ids(&[1, 3])).unwrap_err();
-        assert!(reason.contains("down: 3"), "{reason}");
-        assert_eq!(three.must_have_quorum(&ids(&[1, 2])), Ok(()));
-        // A fourth voter that is down makes the quorum three of four.
-        assert!(three.must_have_quorum(&ids(&[1, 2, 3, 4])).is_err());
-        assert!(three.must_have_quorum(&BTreeSet::new()).is_err());
-    }
-
     fn membership(sets: &[&[u64]], learners: &[u64]) -> Membership {
         let all = sets.iter().copied().flatten().chain(learners);
         let member = |id: &u64| Member {
@@ -458,7 +379,7 @@ mod tests {
         assert_eq!(written.unwrap(), [membership(&[&[1, 2, 3, 4]], &[])]);
         let written = entries(
             &membership(&[&[1, 2, 3]], &[4]),
-            MembershipChange::RemoveVoter(MemberId(1)),
+            MembershipChange::Remove(MemberId(1)),
         );
         assert_eq!(written.unwrap(), [membership(&[&[2, 3]], &[4])]);
         let replaced = membership(&[&[2, 3]], &[4]);
@@ -474,13 +395,13 @@ mod tests {
     fn a_group_that_was_left_joint_is_ended_before_it_changes() {
         let joining = membership(&[&[1, 2, 3], &[1, 2, 3, 4]], &[5]);
         let joined = membership(&[&[1, 2, 3, 4]], &[5]);
-        let written = entries(&joining, MembershipChange::RemoveVoter(MemberId(1))).unwrap();
+        let written = entries(&joining, MembershipChange::Remove(MemberId(1))).unwrap();
         assert_eq!(written, [joined, membership(&[&[2, 3, 4]], &[5])]);
 
         let leaving = membership(&[&[1, 2, 3, 4], &[1, 2, 3]], &[5]);
         let left = membership(&[&[1, 2, 3]], &[5]);
         assert_eq!(voters(&leaving), ids(&[1, 2, 3]));
-        let written = entries(&leaving, MembershipChange::RemoveLearner(MemberId(4))).unwrap();
+        let written = entries(&leaving, MembershipChange::Remove(MemberId(4))).unwrap();
         assert_eq!(written, std::slice::from_ref(&left));
         let written = entries(&leaving, MembershipChange::Promote(MemberId(5))).unwrap();
         assert_eq!(written, [left, membership(&[&[1, 2, 3, 5]], &[])]);

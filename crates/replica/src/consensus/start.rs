@@ -130,19 +130,6 @@ impl Consensus {
         known.map_err(|error| ConsensusError::NotReady(super::wait_failure(error)))
     }
 
-    /// Waits until another member leads. Returns whether one does in time.
-    pub async fn wait_succeeded(&self, timeout: Duration) -> bool {
-        let wait = self.raft.wait(Some(timeout));
-        let other = wait.metrics(
-            |metrics| {
-                let leader = metrics.current_leader;
-                leader.is_some_and(|leader| leader != metrics.id)
-            },
-            "leadership handed over",
-        );
-        other.await.is_ok()
-    }
-
     /// Stops the Raft node.
     pub async fn shutdown(&self) {
         if let Err(error) = self.raft.shutdown().await {

@@ -60,7 +60,7 @@ impl Consensus {
         self.resigned.store(0, Ordering::Release);
     }
 
-    /// Hands leadership to a voter, and waits until it leads. `stop_serving` comes first.
+    /// Hands leadership to a voter, and waits until it leads. This replica must have stopped serving.
     ///
     /// # Errors
     /// `NotReady`: it does not lead in time. The voters then elect a leader.
@@ -74,12 +74,6 @@ impl Consensus {
                  current leader"
             ))
         })
-    }
-
-    /// Hands leadership to the voter with the longest log, if there is one, and does not wait.
-    pub async fn transfer_to_successor(&self) -> Option<MemberId> {
-        let target = self.successor()?;
-        self.name_successor(target).await.ok().map(|()| target)
     }
 
     async fn name_successor(&self, target: MemberId) -> Result<()> {

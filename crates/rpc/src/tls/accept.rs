@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use futures::Stream;
 use quorate_runtime::tasks::{run_once, run_restarting};
+use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout};
@@ -23,6 +24,8 @@ use crate::socket::Listener;
 
 /// The first byte that a TLS client sends.
 const TLS_HANDSHAKE: u8 = 0x16;
+/// The response to HTTP/1 without TLS.
+const USE_HTTPS: &[u8] = b"HTTP/1.0 400 Bad Request\r\n\r\nthis port requires TLS; use https://\n";
 
 /// Accepted connections that wait for the server.
 const READY_MAX: usize = 64;
@@ -158,19 +161,19 @@ impl Acceptor {
             }
             is_from_sidecar = true;
         }
-        let mut first = [0];
-        let tls = match &self.tls {
-            Some(tls)
-                if tls.is_optional()
-                    && tcp
-                        .peek(&mut first)
-                        .await
-                        .map(|_| first != [TLS_HANDSHAKE])? =>
-            {
-                None
-            }
-            tls => tls.as_ref(),
-        };
+        let mut first = [0; 2];
+        if self.tls.is_some() {
+            tcp.peek(&mut first).await?;
+        }
+        let tls = self.tls.as_ref();
+        let tls = tls.filter(|tls| !tls.is_optional() || first[0] == TLS_HANDSHAKE);
+        if tls.is_some() && matches!(&first, b"GE" | b"PO" | b"PU" | b"HE" | b"DE") {
+            tcp.write_all(USE_HTTPS).await?;
+            tcp.shutdown().await?;
+            // Closing with unread bytes would reset the connection, and could discard the response.
+            tokio::io::copy(&mut tcp, &mut tokio::io::sink()).await?;
+            return Err(io::Error::other("it does not speak TLS"));
+        }
         let connection = match tls {
             None => ServerConnection::new(Either::Left(tcp), slot, false),
             Some(tls) => {

@@ -177,17 +177,42 @@ impl ServerConnection {
     /// # Errors
     /// The connection broke, or its client said nothing in time.
     pub(crate) async fn speaks_http2(&mut self) -> io::Result<bool> {
-        let mut begun = [0; PREFACE.len()];
-        let mut length = 0;
-        while length < begun.len() && begun[..length] == PREFACE[..length] {
-            match self.read(&mut begun[length..]).await? {
+        let is_certain = |begun: &[u8]| begun == PREFACE || !PREFACE.starts_with(begun);
+        self.peek_until(is_certain).await?;
+        self.stay.note_received(&self.begun);
+        Ok(self.begun.starts_with(PREFACE))
+    }
+
+    /// Reads ahead until the first bytes are enough, or the client closes the connection.
+    async fn peek_until(&mut self, is_enough: impl Fn(&[u8]) -> bool) -> io::Result<()> {
+        let mut begun = Vec::from(std::mem::take(&mut self.begun));
+        let mut chunk = [0; PREFACE.len()];
+        while !is_enough(&begun) {
+            match self.read(&mut chunk).await? {
                 0 => break,
-                read => length += read,
+                read => begun.extend_from_slice(&chunk[..read]),
             }
         }
-        self.begun = Bytes::copy_from_slice(&begun[..length]);
-        self.stay.note_received(&self.begun);
-        Ok(begun == *PREFACE)
+        self.begun = begun.into();
+        Ok(())
+    }
+
+    /// Whether the client's HTTP/2 settings have the frame size of this crate's channels, which gRPC libraries do not
+    /// use by default. Nothing is sent, so another client does not take the connection for ready. This is no
+    /// authentication.
+    ///
+    /// # Errors
+    /// The connection broke, or its client said nothing in time.
+    pub async fn is_quorate_client(&mut self) -> io::Result<bool> {
+        fn settings(begun: &[u8]) -> Option<&[u8]> {
+            let (header, payload) = begun.strip_prefix(PREFACE)?.split_at_checked(9)?;
+            payload.get(..usize::from(header[2]))
+        }
+        if self.speaks_http2().await? {
+            self.peek_until(|begun| settings(begun).is_some()).await?;
+        }
+        let max_frame_size = [&[0, 5][..], &crate::channel::FRAME_BYTES.to_be_bytes()].concat();
+        Ok(settings(&self.begun).is_some_and(|all| all.chunks(6).any(|it| it == max_frame_size)))
     }
 
     /// Whether the client may have come for an HTTP page. Waits for its first bytes.

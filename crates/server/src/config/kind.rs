@@ -288,6 +288,26 @@ impl Kind<String> for HostPort {
     }
 }
 
+/// A member list, of which the peer addresses count.
+pub(super) struct Members;
+
+impl Describe for Members {
+    fn describe(&self) -> String {
+        "host or host:port, …".to_owned()
+    }
+}
+
+impl Kind<Vec<String>> for Members {
+    fn read(&self, text: &str) -> Result<Vec<String>, ValueError> {
+        let listed = quorate_membership::list::parse(text)?.into_iter();
+        List(HostPort).read(&self.show(&listed.map(|it| it.peer).collect()))
+    }
+
+    fn show(&self, addresses: &Vec<String>) -> String {
+        addresses.join(",")
+    }
+}
+
 /// Distinct values, separated by commas.
 pub(super) struct List<K>(pub(super) K);
 

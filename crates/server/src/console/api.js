@@ -148,7 +148,7 @@ export async function read(path, fields = {}) {
       if (link.base === first) link.base = base;
       if (!LOCAL_ROUTES.includes(path)) link.stale = stale;
       link.isLost = false;
-      if (stale !== null) search(base);
+      if (stale !== null || value.verdict?.state === 'cut-off') search(base);
       return value;
     } catch (error) {
       if (error instanceof Refusal && error.code !== 503) {

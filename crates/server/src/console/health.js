@@ -18,6 +18,9 @@ const PROBLEMS_MAX = 5;
 const nameOf = replica => `replica ${replica.node_id}`;
 const isWell = replica => replica.answers && replica.health === 'ready';
 
+/** Whether the replica that responds can tell the state of the cluster. */
+const isDecided = ({ verdict: given }) => ['serving', 'down'].includes(given?.state);
+
 const hasData = status =>
   ['collections', 'segments', 'channels', 'data_nodes', 'index_nodes'].some(name => Number(status[name]) > 0);
 
@@ -60,9 +63,9 @@ const capped = lines =>
 
 const isUrgent = ({ kind, at_ms: at }) => kind === 'backup' || Number(at) - Date.now() < URGENT_MS;
 
-function expiries({ out, status }) {
+function expiries({ out, replicas }) {
   const urgent = (out.value?.running_out ?? []).filter(isUrgent).sort((a, b) => a.at_ms - b.at_ms);
-  const problem = status.value?.backup?.problem;
+  const problem = replicas.value.backup?.problem;
   return [
     ...(problem ? [`Backup: ${problem}`] : []),
     ...urgent.map(
@@ -78,7 +81,7 @@ const risksOf = ({ risks }) => risks?.value?.findings ?? [];
 const isInstability = finding => ['frequent-elections', 'recent-outages'].includes(finding.check);
 
 const CHECKS = {
-  status: 'backup status',
+  status: 'collections',
   nodes: 'data nodes',
   nodeEvents: 'lost data nodes',
   actions: 'drained data nodes',
@@ -106,8 +109,8 @@ export function verdict(got) {
         'The cluster may be down, or unreachable from this browser. Do not stop a replica based on this page.',
       ],
     };
-  const quorum = quorumVerdict(replicas.value.replicas);
-  if (quorum.level === 'bad') return quorum;
+  const quorum = quorumVerdict(replicas.value.verdict);
+  if (['bad', 'dim'].includes(quorum.level)) return quorum;
   const missing = Object.keys(CHECKS).filter(name => got[name] && !isCurrent(got[name]));
   const unchecked = missing
     .filter(name => got[name].error || got[name].value)
@@ -131,46 +134,23 @@ export const banner = ({ level, text, lines }) =>
     lines.map(line => el('p', null, line)),
   );
 
-/** The verdict on the replicas alone. With a leader, its last line gives the remaining fault tolerance. */
-function quorumVerdict(replicas) {
-  const voters = replicas.filter(replica => replica.voter);
-  const majority = Math.floor(voters.length / 2) + 1;
-  const spare = voters.filter(isWell).length - majority;
-  const leads = replicas.some(replica => replica.leading && replica.health !== 'stalled');
-  const lines = replicas.flatMap(replica => {
-    const at = `${nameOf(replica)} at ${replica.client_address}`;
-    if (!replica.answers) return [`${at} is unreachable. Restart it, or check its host and its log.`];
-    const health = isWell(replica) ? [] : [`${at} is not ready: ${replica.health}: ${replica.health_reason}`];
-    return [...health, ...replica.alarms.map(alarm => `${at}: ${alarm}`)];
-  });
-  const left =
-    spare > 0
-      ? `The cluster can tolerate ${many(spare, 'more replica failure')}.`
-      : voters.length === 1
-        ? 'A single replica has no fault tolerance. Three replicas tolerate one failure.'
-        : 'If one more replica fails, writes stop.';
-  if (replicas.length === 0)
-    return {
-      level: 'bad',
-      text: 'This replica is not in a cluster yet',
-      label: 'No cluster',
-      lines: ['Form a cluster with quorate init, or add the replica to one with quorate member add.'],
-    };
-  if (!leads)
-    return {
-      level: 'bad',
-      text: 'No leader: writes are rejected',
-      label: 'No leader',
-      lines: [...lines, 'An election takes about a second. If no leader is elected, start the unreachable replicas.'],
-    };
-  if (spare < 0)
-    return {
-      level: 'bad',
-      text: 'No quorum',
-      lines: [...lines, `Writes need ${majority} of ${many(voters.length, 'voter')}. Start the unreachable replicas.`],
-    };
-  if (lines.length > 0) return { level: 'warn', text: 'Degraded', lines: [...lines, left] };
-  return { level: 'ok', text: 'Healthy', lines: [left] };
+const LEVELS = { ok: 'ok', warning: 'warn', critical: 'bad' };
+
+/** The server's verdict on the replicas. Its last line is the summary. */
+function quorumVerdict(given) {
+  if (!given) return { level: 'dim', text: 'Unknown', lines: ['This replica runs an earlier release. Use quorate status.'] };
+  return { level: LEVELS[given.severity], text: capitalized(given.title), lines: [...given.problems, given.summary] };
+}
+
+/** Which replica can connect to which. */
+function linkMatrix(replicas) {
+  const cell = (from, to) => {
+    const peer = from.peers?.find(it => it.node_id === to.node_id);
+    if (!peer) return from === to ? '–' : el('span', { class: 'dim' }, 'unknown');
+    return peer.problem ? el('b', { class: 'bad', title: peer.problem }, 'broken') : seconds(peer.round_trip_us / 1e6);
+  };
+  const rows = replicas.map(from => ({ key: from.node_id, cells: [nameOf(from), ...replicas.map(to => cell(from, to))] }));
+  return [el('h2', null, 'Links'), table('Links', ['from', ...replicas.map(it => `to ${it.node_id}`)], rows)];
 }
 
 const lead = replica => async () => {
@@ -181,6 +161,7 @@ const lead = replica => async () => {
 };
 
 function roleOf(replica) {
+  if (replica.phase === 'announced') return badge('warn', 'not started');
   if (!replica.answers) return badge('bad', 'unreachable');
   if (!isWell(replica)) return [badge('warn', replica.health), ` ${replica.role}`];
   return replica.leading ? badge('ok', 'leader') : replica.role;
@@ -193,7 +174,7 @@ function listed(replicas, isFresh) {
     return {
       key: replica.node_id,
       cells: [
-        [nameOf(replica), el('br'), hostPort(replica.client_address, 'dim')],
+        [nameOf(replica), el('br'), hostPort(replica.client_address || replica.peer_address, 'dim')],
         isFresh ? roleOf(replica) : badge('dim', 'unknown'),
         replica.etcd_address && hostPort(replica.etcd_address),
         isMeasured && many(replica.lag, 'entry', 'entries'),
@@ -240,14 +221,15 @@ const segmentCount = ({ segments: all, dropped_segments: dropped = 0 }) =>
 
 /** The tiles of the Health page. A figure that is not current is left blank. */
 function summary(got) {
-  const all = isCurrent(got.replicas) ? got.replicas.value.replicas : undefined;
+  const list = isCurrent(got.replicas) && isDecided(got.replicas.value) ? got.replicas.value : undefined;
+  const all = list?.replicas;
   const status = all && isCurrent(got.status) ? got.status.value : undefined;
   const ready = all?.filter(isWell).length;
-  const leading = all?.find(replica => replica.leading);
+  const leading = all?.find(replica => replica.node_id === list.verdict.leader_id);
   const free = (all ?? []).map(replica => Number(replica.disk_free_bytes)).filter(bytes => bytes > 0);
   const writes = all && !got.history.error && linesOf(got.history.value ?? { series: [] }, 'writes_per_second')[0];
   const rate = writes?.values?.at(-1) ?? null;
-  const backup = status?.backup;
+  const backup = list?.backup;
   const store = all && got.keyTotals && isCurrent(got.keyTotals) ? got.keyTotals.value.store : undefined;
   return tiles([
     {
@@ -296,7 +278,7 @@ function summary(got) {
 let leaderlessSince = null;
 
 /** Who led and who was away from `from` to `to`, by the events, the newest first. From `to` to `now` is unknown. */
-function stretches({ list: told, leaders }, replicas, from, to, now) {
+function stretches({ list: told, leaders }, { replicas = [], verdict: given }, from, to, now) {
   const lanesOf = new Map(replicas.map(replica => [String(replica.node_id), []]));
   const add = (id, kind, begin, end) => {
     if (end <= from) return;
@@ -318,8 +300,9 @@ function stretches({ list: told, leaders }, replicas, from, to, now) {
   }
   const outages = told.filter(event => event.event === 'outage').map(it => [Number(it.from_ms), Number(it.until_ms)]);
   // An outage becomes an event when it ends.
-  leaderlessSince = replicas.length === 0 || replicas.some(it => it.leading) ? null : (leaderlessSince ?? to);
-  if (leaderlessSince !== null) outages.push([leaderlessSince, to]);
+  leaderlessSince = ['down', 'cut-off'].includes(given?.state) ? (leaderlessSince ?? to) : null;
+  if (leaderlessSince !== null)
+    for (const id of lanesOf.keys()) add(id, given.state === 'down' ? 'outage' : 'unknown', leaderlessSince, to);
   for (const id of lanesOf.keys()) for (const [begin, end] of outages) add(id, 'outage', begin, end);
   if (to < now) for (const id of lanesOf.keys()) add(id, 'unknown', to, now);
   return { rows: [...lanesOf].map(([id, stretches]) => ({ name: `replica ${id}`, stretches })), changes };
@@ -403,13 +386,14 @@ export const health = {
     part({ value: got.replicas.value, error: got.replicas.value ? undefined : got.replicas.error }, ({ replicas }) =>
       listed(replicas, isCurrent(got.replicas)),
     ),
+    isCurrent(got.replicas) && got.replicas.value.replicas.length > 1 && linkMatrix(got.replicas.value.replicas),
     times('History', query),
     part(got.told, ({ list, more, leaders }) => {
       const now = Date.now();
       const to = isCurrent(got.replicas) ? now : (got.replicas.at ?? now);
       const first = more || list.length === 0 ? 0 : msOf(list.at(-1).at);
       const from = Math.max(now - hoursOf(query) * HOUR_MS, first);
-      const { rows, changes } = stretches({ list, leaders }, got.replicas.value?.replicas ?? [], from, to, now);
+      const { rows, changes } = stretches({ list, leaders }, got.replicas.value ?? {}, from, to, now);
       const words = changes === 0 ? 'no leader changes' : many(changes, 'leader change');
       return lanes('Leadership and outages', from, now, rows, words);
     }),

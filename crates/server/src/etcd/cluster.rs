@@ -1,117 +1,77 @@
-//! The etcd Cluster service. It adds etcd's errors to the checks in [`changes`] and [`announced`].
+//! The etcd Cluster service. It translates the requests and errors of [`quorate_membership`].
 
 use std::time::Duration;
 
 use quorate_etcd::api;
-use quorate_meta::pb::MemberAttributes;
+use quorate_membership::{ChangeError, Entry, PeerUrls, Phase, Request as Change, Url};
 use quorate_raft_store::MemberId;
 use quorate_rpc::proto::etcd::cluster_server::Cluster;
-use quorate_rpc::proto::quorate::admin::{PromoteMemberRequest, RemoveMemberRequest};
 use tokio::time::{Instant, sleep};
-use tonic::{Code, Request, Response, Status};
+use tonic::{Request, Response, Status};
 
 use super::{EtcdServices, GrpcResult};
-use crate::membership::announced::{self, PeerUrls};
-use crate::membership::attributes::{attributes_of, peer_urls_of};
-use crate::membership::changes;
 
 /// How long after its start a replica waits for the names of members that it has not heard from yet.
 const FIRST_CONTACT: Duration = Duration::from_secs(3);
 
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-/// How long a learner may take to catch up when it is to be promoted.
-const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
-
 fn rejected(text: &str) -> Status {
     Status::failed_precondition(format!("etcdserver: {text}"))
 }
 
-fn split(urls: &str) -> Vec<String> {
-    urls.split(',')
-        .filter(|url| !url.is_empty())
-        .map(str::to_owned)
-        .collect()
+/// Converts an error to etcd's. Clients retry a failed safety check, whose details are in the log.
+fn to_etcd(error: ChangeError, change: &Change) -> Status {
+    match (error, change) {
+        (ChangeError::NotMember(_), _) => Status::not_found("etcdserver: member not found"),
+        (ChangeError::AddressInUse(..), _) => rejected("Peer URLs already exists"),
+        (ChangeError::TooManyLearners, _) => rejected("too many learner members in cluster"),
+        (ChangeError::LastVoter(_), _) => {
+            rejected("re-configuration failed due to not enough started members")
+        }
+        (ChangeError::Behind(..), Change::Promote(_)) => {
+            rejected("can only promote a learner member which is in sync with leader")
+        }
+        (ChangeError::Api(error), _) => error.to_grpc(),
+        (error, Change::Promote(_) | Change::Remove(_)) => {
+            tracing::warn!("rejected a membership change: {error}");
+            Status::unavailable("etcdserver: unhealthy cluster")
+        }
+        (error, _) => error.into(),
+    }
 }
 
-/// Converts a failed safety check to etcd's error, on which clients retry. The log has the details.
-fn unhealthy(error: Status) -> Status {
-    if error.code() != Code::FailedPrecondition {
-        return error;
+fn peer_urls(urls: &[String]) -> Result<PeerUrls, Status> {
+    let invalid = || Status::invalid_argument("etcdserver: given member URLs are invalid");
+    PeerUrls::parse(urls).ok_or_else(invalid)
+}
+
+fn to_member(entry: &Entry) -> api::Member {
+    api::Member {
+        id: entry.etcd_id(),
+        // As in etcd, only a member that has never started has no name.
+        name: match entry.name.is_empty() && entry.phase() != Phase::Announced {
+            true => format!("quorate-{}", entry.id),
+            false => entry.name.clone(),
+        },
+        peer_ur_ls: entry.peer_urls.iter().map(Url::to_string).collect(),
+        client_ur_ls: entry.etcd_urls.iter().map(Url::to_string).collect(),
+        is_learner: !entry.is_meant_to_vote(),
     }
-    tracing::warn!("rejected a membership change: {}", error.message());
-    Status::unavailable("etcdserver: unhealthy cluster")
 }
 
 impl EtcdServices {
     /// All members by ID, including those that are down or have not started yet.
-    fn members(&self) -> Result<Vec<(MemberId, api::Member)>, Status> {
-        let replica = self.host.member()?;
-        let members =
-            replica
-                .consensus()
-                .status()
-                .members
-                .into_iter()
-                .map(|(id, member, is_voter)| {
-                    let attributes = attributes_of(&self.host, id).unwrap_or_default();
-                    let peer_urls = peer_urls_of(self.host.config(), &attributes, &member);
-                    let MemberAttributes {
-                        name,
-                        etcd_url,
-                        awaits_promotion,
-                        ..
-                    } = attributes;
-                    // As in etcd, only a member that has never started has no name.
-                    let is_unnamed =
-                        name.is_empty() && (is_voter || !member.client_addr.is_empty());
-                    let listed = api::Member {
-                        id: replica.etcd_id(id),
-                        name: if is_unnamed {
-                            format!("quorate-{id}")
-                        } else {
-                            name
-                        },
-                        peer_ur_ls: split(&peer_urls),
-                        client_ur_ls: split(&etcd_url),
-                        is_learner: !is_voter && !awaits_promotion,
-                    };
-                    (id, listed)
-                });
-        let mut members: Vec<_> = members.collect();
-        members.sort_by_key(|(_, member)| member.id);
+    fn member_list_now(&self) -> Result<Vec<api::Member>, Status> {
+        let roster = self.host.member()?.membership().roster();
+        let mut members = Vec::from_iter(roster.entries.iter().map(to_member));
+        members.sort_by_key(|member| member.id);
         Ok(members)
     }
 
-    fn member_list_now(&self) -> Result<Vec<api::Member>, Status> {
-        Ok(self
-            .members()?
-            .into_iter()
-            .map(|(_, member)| member)
-            .collect())
-    }
-
-    /// Finds a member by its ID in the etcd API, or by its node ID.
-    fn find_member(&self, id: u64) -> Result<(MemberId, api::Member), Status> {
-        let node = self.host.member()?.node_id_of(id);
-        let found = self.members()?.into_iter().find(|(own, _)| *own == node);
-        found.ok_or_else(|| Status::not_found("etcdserver: member not found"))
-    }
-
-    /// Parses peer URLs, and checks that no member but `own` has one of them.
-    fn free_urls(&self, urls: &[String], own: Option<MemberId>) -> Result<PeerUrls, Status> {
-        let urls = PeerUrls::parse(urls)
-            .ok_or_else(|| Status::invalid_argument("etcdserver: given member URLs are invalid"))?;
-        let mut others = self
-            .members()?
-            .into_iter()
-            .filter(|(id, _)| Some(*id) != own);
-        match others.any(|(_, member)| {
-            PeerUrls::parse(&member.peer_ur_ls).is_some_and(|theirs| theirs.overlap(&urls))
-        }) {
-            true => Err(rejected("Peer URLs already exists")),
-            false => Ok(urls),
-        }
+    async fn change(&self, change: Change) -> Result<MemberId, Status> {
+        let changing = self.host.member()?.membership().request(change.clone());
+        changing.await.map_err(|error| to_etcd(error, &change))
     }
 }
 
@@ -121,25 +81,14 @@ impl Cluster for EtcdServices {
         &self,
         request: Request<api::MemberAddRequest>,
     ) -> GrpcResult<api::MemberAddResponse> {
-        let api::MemberAddRequest {
-            peer_ur_ls,
-            is_learner,
-        } = request.into_inner();
-        let change = announced::begin(&self.monitor.membership).await?;
-        let urls = self.free_urls(&peer_ur_ls, None)?;
-        let learners = self
-            .member_list_now()?
-            .iter()
-            .filter(|member| member.is_learner)
-            .count();
-        if is_learner && learners >= self.host.config().initial_cluster.learners_max {
-            return Err(rejected("too many learner members in cluster"));
-        }
-        let node = change.add(&urls, !is_learner).await?;
+        let request = request.into_inner();
+        let change = Change::Announce(peer_urls(&request.peer_ur_ls)?, !request.is_learner);
+        let node = self.change(change).await?;
+        let members = self.member_list_now()?;
         Ok(Response::new(api::MemberAddResponse {
             header: Some(self.header()?),
-            member: Some(self.find_member(node.0)?.1),
-            members: self.member_list_now()?,
+            member: members.iter().find(|it| it.id == node.0).cloned(),
+            members,
         }))
     }
 
@@ -147,17 +96,8 @@ impl Cluster for EtcdServices {
         &self,
         request: Request<api::MemberRemoveRequest>,
     ) -> GrpcResult<api::MemberRemoveResponse> {
-        let (node, _) = self.find_member(request.get_ref().id)?;
-        let consensus = self.host.member()?.consensus();
-        if node == consensus.node_id() && consensus.other_voters().is_empty() {
-            return Err(rejected(
-                "re-configuration failed due to not enough started members",
-            ));
-        }
-        let request = RemoveMemberRequest { node_id: node.0 };
-        changes::remove(&self.monitor.membership, request)
-            .await
-            .map_err(unhealthy)?;
+        let node = self.host.member()?.node_id_of(request.get_ref().id);
+        self.change(Change::Remove(node)).await?;
         Ok(Response::new(api::MemberRemoveResponse {
             header: Some(self.header()?),
             members: self.member_list_now()?,
@@ -168,14 +108,9 @@ impl Cluster for EtcdServices {
         &self,
         request: Request<api::MemberUpdateRequest>,
     ) -> GrpcResult<api::MemberUpdateResponse> {
-        let change = announced::begin(&self.monitor.membership).await?;
-        let (node, _) = self.find_member(request.get_ref().id)?;
-        change
-            .update(
-                node,
-                &self.free_urls(&request.get_ref().peer_ur_ls, Some(node))?,
-            )
-            .await?;
+        let node = self.host.member()?.node_id_of(request.get_ref().id);
+        let urls = peer_urls(&request.get_ref().peer_ur_ls)?;
+        self.change(Change::AnnounceMove(node, urls)).await?;
         Ok(Response::new(api::MemberUpdateResponse {
             header: Some(self.header()?),
             members: self.member_list_now()?,
@@ -191,8 +126,8 @@ impl Cluster for EtcdServices {
             replica.catch_up().await?;
         }
         let until = Instant::now() + FIRST_CONTACT.saturating_sub(replica.started_ago());
-        let is_unknown = |(id, _): &(MemberId, _)| attributes_of(&self.host, *id).is_none();
-        while Instant::now() < until && replica.consensus().members().iter().any(is_unknown) {
+        let entries = || replica.membership().roster().entries;
+        while Instant::now() < until && entries().iter().any(|it| !it.is_known) {
             sleep(POLL_INTERVAL).await;
         }
         Ok(Response::new(api::MemberListResponse {
@@ -205,26 +140,12 @@ impl Cluster for EtcdServices {
         &self,
         request: Request<api::MemberPromoteRequest>,
     ) -> GrpcResult<api::MemberPromoteResponse> {
-        let (node, member) = self.find_member(request.get_ref().id)?;
-        if !member.is_learner {
+        let node = self.host.member()?.node_id_of(request.get_ref().id);
+        let roster = self.host.member()?.membership().roster();
+        if roster.get(node).is_ok_and(Entry::is_meant_to_vote) {
             return Err(rejected("can only promote a learner member"));
         }
-        if self
-            .host
-            .member()?
-            .consensus()
-            .wait_caught_up(node, CATCH_UP_TIMEOUT)
-            .await
-            .is_err()
-        {
-            return Err(rejected(
-                "can only promote a learner member which is in sync with leader",
-            ));
-        }
-        let request = PromoteMemberRequest { node_id: node.0 };
-        changes::promote(&self.monitor.membership, request)
-            .await
-            .map_err(unhealthy)?;
+        self.change(Change::Promote(node)).await?;
         Ok(Response::new(api::MemberPromoteResponse {
             header: Some(self.header()?),
             members: self.member_list_now()?,

@@ -10,7 +10,6 @@ use axum::http::StatusCode;
 use axum::routing::get;
 use axum::{Json, Router};
 use quorate_etcd::log::NoSpace;
-use quorate_replica::consensus::RaftRole;
 use serde::Serialize;
 use tonic::Status;
 
@@ -74,9 +73,8 @@ async fn health(
 }
 
 fn problem(host: &Host, query: &str) -> Option<String> {
-    let replica = match host.member() {
-        Ok(replica) => replica,
-        Err(error) => return Some(error.message().to_owned()),
+    let Some(replica) = host.replica() else {
+        return (!has(query, "serializable", "true")).then(|| status::health(host).reason);
     };
     let has_alarm = replica
         .etcd()
@@ -129,11 +127,10 @@ fn is_verbose(query: &str) -> bool {
         .any(|part| part == "verbose" || part.starts_with("verbose="))
 }
 
-/// Performs a serializable read of this replica's state.
+/// Performs a serializable read of this replica's state. One that waits for its cluster has none, and needs no restart.
 fn read(host: &Host) -> Result<(), Status> {
-    let head = host.member()?.etcd().head();
-    head.map_err(|error| error.to_grpc())?;
-    Ok(())
+    let head = host.replica().map(|it| it.etcd().head()).transpose();
+    head.map(drop).map_err(|error| error.to_grpc())
 }
 
 impl Check {
@@ -147,17 +144,19 @@ impl Check {
     }
 
     async fn run(self, host: &Host) -> Result<(), Status> {
+        let waiting = || Status::unavailable(status::health(host).reason);
+        let replica = host.replica().ok_or_else(waiting);
         match self {
             // A replica that detects corruption exits, so a running one always passes.
             Self::DataCorruption => Ok(()),
             Self::SerializableRead => read(host),
             Self::LinearizableRead => {
-                host.member()?.catch_up().await?;
+                replica?.catch_up().await?;
                 read(host)
             }
-            Self::NonLearner => match host.member()?.consensus().status().role {
-                RaftRole::Learner => Err(Status::unavailable("not supported for learner")),
-                _ => Ok(()),
+            Self::NonLearner => match replica? {
+                own if own.consensus().is_voter() && !own.membership().awaits_vote() => Ok(()),
+                _ => Err(Status::unavailable("not supported for learner")),
             },
         }
     }

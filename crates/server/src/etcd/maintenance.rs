@@ -12,7 +12,6 @@ use quorate_etcd_server::{EtcdSnapshotStream, permission_denied};
 use quorate_raft_store::MemberId;
 use quorate_replica::consensus::RaftRole;
 use quorate_rpc::proto::etcd::maintenance_server::Maintenance;
-use quorate_rpc::proto::quorate::admin::TransferLeaderRequest;
 use tokio::time::timeout;
 use tonic::{Request, Response, Status};
 
@@ -21,7 +20,6 @@ use super::kv::unsupported;
 use super::response_header;
 use super::{EtcdServices, GrpcResult};
 use crate::config::etcd::VERSION;
-use crate::membership::changes;
 use crate::monitor;
 use crate::monitor::status::health;
 use crate::replica::leader_requests::SetNoSpace;
@@ -248,7 +246,8 @@ impl Maintenance for EtcdServices {
             let text = "etcdserver: bad leader transferee";
             return Err(Status::failed_precondition(text));
         }
-        changes::transfer(&self.monitor.membership, TransferLeaderRequest { node_id }).await?;
+        let transfer = quorate_membership::Request::Transfer(Some(MemberId(node_id)));
+        replica.membership().request(transfer).await?;
         let header = Some(self.header()?);
         Ok(Response::new(api::MoveLeaderResponse { header }))
     }

@@ -1,14 +1,15 @@
 //! The administration service.
 
 use quorate_backup::SnapshotStream;
+use quorate_membership::{ChangeError, Phase, Request as Change};
+use quorate_raft_store::{Member, MemberId};
 use quorate_rpc::proto::quorate::admin::{self, admin_server::Admin};
 use quorate_rpc::{Call, Role};
 use tonic::{Request, Response, Status};
 
 use super::{GrpcResult, Services, any_request, consistency_of, grpc_response, service};
 use crate::access::audit::{AuditTrail, Executor};
-use crate::membership::bootstrap;
-use crate::membership::changes;
+use crate::membership::{bootstrap, moves};
 use crate::monitor::status::status;
 use crate::monitor::{replica_list, running_out, scrape};
 
@@ -68,48 +69,63 @@ service! {
         &self,
         request: Request<admin::AddMemberRequest>,
     ) -> GrpcResult<admin::AddMemberResponse> {
-        let added = changes::add(&self.monitor.membership, request.into_inner()).await;
-        added.map(Response::new)
+        let (members, request) = (self.host.member()?.membership(), request.into_inner());
+        let member = Member { peer_addr: request.peer_address, client_addr: request.client_address };
+        let id = members.request(Change::Add(member, request.promote)).await?;
+        // After a failed check the replica is still a learner, as the response says.
+        if request.promote && let Err(ChangeError::Api(error)) = members.request(Change::Promote(id)).await {
+            return Err(error.to_grpc());
+        }
+        let voter = members.roster().get(id)?.phase() == Phase::Voter;
+        Ok(Response::new(admin::AddMemberResponse { node_id: id.0, voter }))
     }
 
     async fn promote_member(
         &self,
         request: Request<admin::PromoteMemberRequest>,
     ) -> GrpcResult<admin::PromoteMemberResponse> {
-        let promoted = changes::promote(&self.monitor.membership, request.into_inner()).await;
-        promoted.map(Response::new)
+        let (replica, request) = (self.host.member()?, request.into_inner());
+        replica.membership().request(Change::Promote(replica.node_id_of(request.node_id))).await?;
+        Ok(Response::new(admin::PromoteMemberResponse {}))
     }
 
     async fn remove_member(
         &self,
         request: Request<admin::RemoveMemberRequest>,
     ) -> GrpcResult<admin::RemoveMemberResponse> {
-        let removed = changes::remove(&self.monitor.membership, request.into_inner()).await;
-        removed.map(Response::new)
+        let (replica, request) = (self.host.member()?, request.into_inner());
+        replica.membership().request(Change::Remove(replica.node_id_of(request.node_id))).await?;
+        Ok(Response::new(admin::RemoveMemberResponse {}))
     }
 
     async fn update_member(
         &self,
         request: Request<admin::UpdateMemberRequest>,
     ) -> GrpcResult<admin::UpdateMemberResponse> {
-        let updated = changes::update(&self.monitor.membership, request.into_inner()).await;
-        updated.map(Response::new)
+        let (replica, request) = (self.host.member()?, request.into_inner());
+        let member = Member { peer_addr: request.peer_address, client_addr: request.client_address };
+        replica.membership().request(Change::Update(replica.node_id_of(request.node_id), member)).await?;
+        Ok(Response::new(admin::UpdateMemberResponse {}))
     }
 
     async fn find_members(
         &self,
         request: Request<admin::FindMembersRequest>,
     ) -> GrpcResult<admin::FindMembersResponse> {
-        let found = changes::find(&self.host, request.into_inner()).await;
-        found.map(Response::new)
+        let (replica, request) = (self.host.member()?, request.into_inner());
+        let members = request.members.iter().map(|it| (MemberId(it.node_id), &*it.peer_address)).collect();
+        moves::find(replica, members).await?;
+        Ok(Response::new(admin::FindMembersResponse {}))
     }
 
     async fn transfer_leader(
         &self,
         request: Request<admin::TransferLeaderRequest>,
     ) -> GrpcResult<admin::TransferLeaderResponse> {
-        let result = changes::transfer(&self.monitor.membership, request.into_inner()).await;
-        result.map(Response::new)
+        let (replica, request) = (self.host.member()?, request.into_inner());
+        let target = (request.node_id != 0).then(|| replica.node_id_of(request.node_id));
+        let leader = replica.membership().request(Change::Transfer(target)).await?;
+        Ok(Response::new(admin::TransferLeaderResponse { node_id: leader.0 }))
     }
 
     async fn reload_config(

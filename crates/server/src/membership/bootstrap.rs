@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_coord::outbound::objects::{Objects, StoredObjects};
+use quorate_membership::check_reachable;
 use quorate_meta::feature;
 use quorate_objects::owner::MARKER;
 use quorate_raft_store::{Member, MemberId};
@@ -20,7 +21,6 @@ use quorate_rpc::proto::quorate::peer::{HelloRequest, JoinRequest};
 use tokio::time::Instant;
 use tonic::{Code, Status};
 
-use super::changes::check_reachable;
 use super::existing_backup;
 use crate::replica::etcd_ids::DerivedIds;
 use crate::replica::host::Host;

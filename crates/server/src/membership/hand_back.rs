@@ -9,6 +9,7 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
 use quorate_etcd_server::files::{EtcdMember, MEMBER, write_member};
+use quorate_membership::{PeerReport, Roster};
 use quorate_meta::State;
 use quorate_raft_store::{Member, MemberId};
 use quorate_replica::machine::EtcdRows;
@@ -35,25 +36,15 @@ pub struct HandedBack {
 }
 
 fn etcd_member(state: &State, node: MemberId, listed: Option<&Member>) -> EtcdMember {
-    let attributes = state
-        .member_attributes()
-        .iter()
-        .find(|it| it.node_id == node.0)
-        .cloned()
-        .unwrap_or_default();
-    let peer_urls = match (attributes.peer_urls.is_empty(), listed) {
-        (true, Some(listed)) => vec![format!("http://{}", listed.peer_addr)],
-        _ => attributes.peer_urls.split(',').map(str::to_owned).collect(),
-    };
-    let id = if attributes.etcd_id == 0 {
-        node.0
-    } else {
-        attributes.etcd_id
-    };
+    let members = vec![(node, listed.cloned().unwrap_or_default(), true)];
+    let stored = state.member_attributes().to_vec();
+    let has_tls = stored.iter().any(|it| it.peer_urls.starts_with("https"));
+    let roster = Roster::new(members, stored, has_tls, |_| PeerReport::default());
+    let own = roster.get(node).cloned().unwrap_or_default();
     EtcdMember {
-        id,
-        name: attributes.name,
-        peer_urls,
+        id: own.etcd_id(),
+        name: own.name,
+        peer_urls: own.peer_urls.iter().map(ToString::to_string).collect(),
         is_learner: false,
     }
 }

@@ -15,6 +15,7 @@ use quorate_backup::{
     Survivor, Target, plan,
 };
 use quorate_raft_store::{DataDir, DataDirError, DataDirIdentity, Member, MemberId};
+use quorate_replica::clock::{Clocks, SystemClock};
 use quorate_rpc::{peer, with_causes};
 
 use crate::config::Config;
@@ -23,6 +24,12 @@ use crate::config::tls::PortSecurity;
 /// Marks a data directory to which `quorate.cluster.forceNew` has been applied.
 pub(super) const FORCED: &str = "FORCED_NEW_CLUSTER";
 const HELLO_TIMEOUT: Duration = Duration::from_secs(3);
+/// An archive that is newer than the directory, and at most this old, may have a live writer.
+const ARCHIVE_RECENT_MS: u64 = 60_000;
+/// An archive that is further ahead shows that the others have served without this replica.
+const LEFT_BEHIND_MS: u64 = 30_000;
+/// A leader that accepts writes extends the archive within this time.
+const ARCHIVE_WATCH: Duration = Duration::from_secs(5);
 
 /// Why a directory was not recovered.
 #[derive(Debug, thiserror::Error)]
@@ -215,7 +222,19 @@ async fn recover_with(
         .ok_or_else(|| DataDirError::NotInitialised(config.data_dir.clone()))?;
     let members = survivor.members();
     reject_running_members(config, &own, &members).await?;
-    let newest = find_newest(config, keys, &survivor).await?;
+    let newest = find_newest(config, keys.clone(), &survivor).await?;
+    let archived_ms = newest.source.position.ms;
+    let age_ms = SystemClock.now_ms().abs_diff(archived_ms);
+    if newest.is_archive() && age_ms < ARCHIVE_RECENT_MS {
+        tokio::time::sleep(ARCHIVE_WATCH).await;
+        let was_left_behind = archived_ms > newest.directory.ms + LEFT_BEHIND_MS;
+        if was_left_behind || find_newest(config, keys, &survivor).await?.archive != newest.archive
+        {
+            let reason = "other members have just archived writes that this replica lacks, so they may still have a \
+                          quorum. Check that with `quorate status`; if they are lost, repeat this in a minute";
+            return Err(RecoveryError::Rejected(reason.to_owned()));
+        }
+    }
 
     let listed = members
         .into_iter()

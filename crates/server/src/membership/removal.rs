@@ -38,8 +38,8 @@ pub(crate) async fn wait_removed(host: &Host) -> String {
             ),
         };
         let reason = format!(
-            "node {} was removed from cluster {} (log index {index}) and no longer serves requests; to rejoin as a \
-             new node, {remedy} and add it with `quorate member add`",
+            "replica {} was removed from cluster {} (log index {index}) and no longer serves requests; to rejoin as a \
+             new member, {remedy} and add it with `quorate member add`",
             own.node_id, own.cluster_id
         );
         markers::REMOVED.write_reason(host.data_dir(), &reason);

@@ -26,7 +26,7 @@ pub(super) async fn wait_diverged(host: &Host, replica: &Replica) -> String {
     loop {
         tick.tick().await;
         let voters = consensus.other_voters();
-        let quorum = (voters.len() + usize::from(consensus.is_voter())) / 2 + 1;
+        let quorum = quorate_replica::quorum(voters.len() + usize::from(consensus.is_voter()));
         let reports = voters
             .iter()
             .filter_map(|voter| replica.health().report_of(voter.id));

@@ -16,17 +16,14 @@ use quorate_coord::milvus::doctor::{
 };
 use quorate_etcd::inspect::lease_text;
 use quorate_leadership::Consistency;
+use quorate_membership::verdict::Verdict;
 use quorate_meta::Ts;
-use quorate_raft_store::MemberId;
-use quorate_rpc::proto::quorate::admin::ReplicaState;
 use quorate_rpc::proto::quorate::doctor::{ExamineResponse, Finding};
 use tonic::Status;
 
 use super::settings::differing_settings;
-use super::{Monitor, status};
-use super::{replica_list, running_out};
+use super::{Monitor, replica_list, running_out};
 use crate::replica::Replica;
-use crate::replica::host::Host;
 
 pub use backup::NO_BACKUP_CHECK;
 
@@ -58,19 +55,6 @@ impl Problem<'_> {
     }
 }
 
-const NO_LEADER: Problem = Problem {
-    check: "replicas",
-    severity: Critical,
-    text: "the cluster has no leader",
-    advice: "Read their logs and start them. If a majority is lost permanently, stop a surviving replica and run \
-             `quorate recover`; see \"Lost quorum\" in restore.md of the manual",
-};
-const REPLICAS_DOWN: Problem = Problem {
-    check: "replicas",
-    severity: Warning,
-    text: "replicas are down or not ready",
-    advice: "Read their logs and start them. Replace a lost replica with `quorate member remove` and `member add`",
-};
 const SETTINGS_DIFFER: Problem = Problem {
     check: "settings-differ",
     severity: Warning,
@@ -111,34 +95,8 @@ const DEADLINES: [Problem; 4] = [
     },
 ];
 
-fn unhealthy(replica: &ReplicaState) -> Option<String> {
-    let ReplicaState {
-        node_id,
-        client_address,
-        health,
-        health_reason,
-        ..
-    } = replica;
-    let problem = match &**health {
-        _ if !replica.answers => "is not responding".to_owned(),
-        "" | "ready" => return None,
-        _ => format!("is not ready ({health}): {health_reason}"),
-    };
-    Some(format!("replica {node_id} at {client_address} {problem}"))
-}
-
 /// One finding for each alarm, except those that other findings cover.
-fn alarms(host: &Host, replica: &Replica, replicas: &[ReplicaState]) -> Vec<Finding> {
-    let (own, others) = (status::health(host).alarms, replica.health().peer_reports());
-    let texts_of = |id: MemberId, alarm: Alarm| -> Vec<&String> {
-        if id == replica.identity().node_id {
-            let own = own.iter().filter(|(raised, _)| *raised == alarm);
-            return own.map(|(_, text)| text).collect();
-        }
-        let reported = others.get(&id).into_iter().flat_map(|(_, it)| &it.alarms);
-        let reported = reported.filter(|it| it.name == alarm.name());
-        reported.map(|it| &it.text).collect()
-    };
+fn alarms(verdict: &Verdict) -> Vec<Finding> {
     let finding = |&alarm: &Alarm| {
         let name = alarm.name();
         let problem = Problem {
@@ -156,10 +114,13 @@ fn alarms(host: &Host, replica: &Replica, replicas: &[ReplicaState]) -> Vec<Find
                 "Follow the message, or look up {name} in troubleshooting.md of the manual"
             ),
         };
-        let responding = replicas.iter().filter(|it| it.answers);
-        problem.found(responding.flat_map(|ReplicaState { node_id, .. }| {
-            let texts = texts_of(MemberId(*node_id), alarm).into_iter();
-            texts.map(move |text| format!("replica {node_id}: {text}"))
+        let statuses = verdict.members().filter_map(|it| it.status());
+        let active = statuses.flat_map(|it| it.alarms.iter().map(move |line| (it, line)));
+        problem.found(active.filter_map(|(status, line)| {
+            let text = line.strip_prefix(name)?.strip_prefix(": ")?;
+            // Followers repeat some of the leader's alarms.
+            let is_repeated = alarm.is_of_cluster() && verdict.cluster.leading && !status.leading;
+            (!is_repeated).then(|| format!("replica {}: {text}", status.node_id))
         }))
     };
     Alarm::ALL.iter().filter_map(finding).collect()
@@ -279,11 +240,9 @@ pub(crate) async fn examine(
 ) -> Result<ExamineResponse, Status> {
     let (host, replica) = (&monitor.host, monitor.host.member()?);
     let deadlines = running_out::list(monitor, for_operators, consistency).await?;
-    let replicas = replica_list::list(monitor).replicas;
-    let is_serving = replica.node().is_leading();
-    let down = if is_serving { REPLICAS_DOWN } else { NO_LEADER };
-    let mut findings = Vec::from_iter(down.found(replicas.iter().filter_map(unhealthy)));
-    findings.extend(alarms(host, replica, &replicas));
+    let verdict = replica_list::verdict(host);
+    let mut findings = Vec::from_iter(verdict.finding());
+    findings.extend(alarms(&verdict));
     let differing = differing_settings(host, replica).into_iter();
     findings.extend(SETTINGS_DIFFER.found(differing.map(|(_, text)| text)));
     for mut problem in DEADLINES {
@@ -296,7 +255,7 @@ pub(crate) async fn examine(
     }
     findings.extend(checkpoints(replica));
     let mut response = examine_risks(monitor, consistency).await?;
-    if is_serving && replicas.len() > 1 {
+    if replica.node().is_leading() && verdict.replicas.len() > 1 {
         match direct_sessions(replica).await {
             Ok(found) => findings.extend(found),
             Err(status) => add_failure(

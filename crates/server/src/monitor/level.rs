@@ -1,5 +1,4 @@
-//! Makes the leader raise the cluster's feature level as soon as every member supports a higher one, and each replica
-//! then upgrade its data directory.
+//! Upgrades the data directory once the cluster's feature level allows it.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -7,29 +6,15 @@ use std::time::Duration;
 use quorate_meta::feature;
 
 use super::Replica;
-use crate::membership::Membership;
-use crate::membership::changes;
 
 const INTERVAL: Duration = Duration::from_millis(500);
 
-pub(super) async fn watch(members: &Membership, replica: &Replica) -> Infallible {
-    let supported = |id| Some(replica.health().report_of(id)?.feature_level);
-    let mut is_upgraded = false;
-    let mut tick = tokio::time::interval(INTERVAL);
-    tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-    loop {
-        tick.tick().await;
-        let level = replica.node().state().feature_level();
-        if level >= feature::VALUE_FILES && !is_upgraded {
-            is_upgraded = upgrade_format(replica).await;
-        }
-        if level == feature::SUPPORTED || !replica.node().is_leading() {
-            continue;
-        }
-        if let Err(status) = changes::raise_feature_level(members, supported).await {
-            tracing::debug!(%status, "failed to raise the feature level");
-        }
+pub(super) async fn watch(replica: &Replica) -> Infallible {
+    let is_allowed = || replica.node().state().feature_level() >= feature::VALUE_FILES;
+    while !is_allowed() || !upgrade_format(replica).await {
+        tokio::time::sleep(INTERVAL).await;
     }
+    std::future::pending().await
 }
 
 /// Returns whether the data directory has the newest format now.

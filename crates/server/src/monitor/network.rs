@@ -63,7 +63,11 @@ fn unreachable(host: &Host, replica: &Replica) -> Option<String> {
         .into_iter()
         .filter_map(|(id, peer)| {
             let problem = peer.problem().filter(|problem| problem.is_rejection)?;
-            Some(format!("node {id} at {}: {}", peer.address(), problem.text))
+            Some(format!(
+                "replica {id} at {}: {}",
+                peer.address(),
+                problem.text
+            ))
         });
     Some(rejections.collect::<Vec<_>>().join("; ")).filter(|text| !text.is_empty())
 }
@@ -78,7 +82,8 @@ fn too_slow(host: &Host, replica: &Replica) -> Option<String> {
         .max()?;
     let advice = host.config().raft.too_slow(round_trip)?;
     Some(format!(
-        "the round trip to node {id} is {} ms: {advice}",
+        "the round trip to replica {id} is {} ms. Check that neither replica is short of CPU. If the network is the \
+         cause, {advice}",
         round_trip.as_millis()
     ))
 }

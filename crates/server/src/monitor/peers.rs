@@ -36,10 +36,6 @@ fn report_of(response: HealthResponse, applied: u64) -> PeerReport {
         },
         marks: response.marks.iter().filter_map(to_mark).collect(),
         row_hashes: response.row_hashes.iter().filter_map(to_mark).collect(),
-        leaderless: response.leaderless,
-        feature_level: response.feature_level,
-        acknowledged: (response.acknowledged_term, response.acknowledged_index),
-        stalled: response.stalled,
         response: Arc::new(response),
     }
 }

@@ -30,7 +30,8 @@ pub struct Facts {
     pub voters: usize,
     /// The number of voters that respond, including this replica if it is a voter.
     pub reachable: usize,
-    /// The replica has applied everything that was committed when it first heard from a leader.
+    /// The replica has applied everything that was committed when it first heard from a leader, and its promotion
+    /// if it is meant to vote.
     pub caught_up: bool,
     /// The leader's entries have waited too long for a majority to write them.
     pub stalled: bool,
@@ -52,7 +53,7 @@ pub struct HealthReport {
 
 /// Derives the health from the facts. The caller adds the alarms.
 pub fn report(facts: Facts) -> HealthReport {
-    let quorum = facts.voters / 2 + 1;
+    let quorum = quorate_replica::quorum(facts.voters);
     let is_served = facts.served_ago.is_some_and(|ago| ago <= facts.grace);
     let is_new = facts.served_ago.is_none() && facts.started_ago <= STARTUP_GRACE;
     let condition = if facts.stopping {
@@ -87,14 +88,14 @@ pub fn report(facts: Facts) -> HealthReport {
         }
         Condition::NoQuorum => format!(
             "{} of {} voters are reachable and a quorum needs {quorum}: start the others, or check the network \
-             between them. If they are lost permanently, stop this replica and run `quorate recover`",
+             between them; `quorate status` shows whether they serve without this replica",
             facts.reachable, facts.voters
         ),
         Condition::NoLeader => {
             "there is no leader; an election is in progress".to_owned()
         }
         Condition::LeaderUnreachable => facts.leader_problem.unwrap_or_default(),
-        Condition::CatchingUp => "this replica is still applying committed log entries".to_owned(),
+        Condition::CatchingUp => "this replica is catching up, or waiting for its vote".to_owned(),
         Condition::Stalled => {
             "the leader's log entries are waiting to be written by a majority of the voters: check the disks and \
              logs of the other replicas"

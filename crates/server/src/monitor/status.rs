@@ -74,6 +74,8 @@ pub(crate) fn status(host: &Host) -> StatusResponse {
     status.health_reason = health.reason;
     status.ports = exposure::ports(host.config(), host.has_etcd_auth());
     status.etcd_address = host.config().etcd_addr().unwrap_or_default();
+    status.peer_address = host.config().peer_addr();
+    status.client_address = host.config().client_addr();
     status
 }
 
@@ -98,7 +100,14 @@ fn member_status(replica: &Replica) -> StatusResponse {
     let [.., dropped_segments] = replica.node().state().segment_totals().segments;
     let origin = origin_of(&replica.node().state());
     let leader = replica.consensus().leader();
+    let entries = replica.membership().roster().entries;
+    let phases = entries.iter().map(|it| admin::MemberPhase {
+        node_id: it.id.0,
+        phase: it.phase().name().to_owned(),
+        moving_to: it.moving_to().unwrap_or_default().to_owned(),
+    });
     StatusResponse {
+        phases: phases.collect(),
         cluster_id: replica.identity().cluster_id.clone(),
         node_id: replica.consensus().node_id().0,
         role: raft.role.name().into(),
@@ -183,7 +192,7 @@ fn facts(host: &Host) -> Facts {
     facts.formed = consensus.is_initialized();
     facts.started_ago = replica.started_ago();
     facts.served_ago = replica.served_ago();
-    facts.caught_up = replica.is_caught_up();
+    facts.caught_up = replica.is_caught_up() && !replica.membership().awaits_vote();
     facts.stalled = replica.is_stalled();
     facts.leader_problem = replica.leader_problem();
     facts
@@ -211,6 +220,10 @@ fn alarms(host: &Host) -> Vec<(Alarm, String)> {
             .map(|text| (Alarm::Clock, text)),
     );
     alarms.extend(backup_alarms(replica));
+    let members = replica.membership().alarms();
+    let joined = |alarm, all: Vec<String>| (!all.is_empty()).then(|| (alarm, all.join("; ")));
+    alarms.extend(joined(Alarm::MemberPending, members.pending));
+    alarms.extend(joined(Alarm::ReplacementStopped, members.not_replaced));
     let quotas = replica.etcd().quota_alarms();
     alarms.extend(quotas.full.map(|text| (Alarm::QuotaFull, text)));
     alarms.extend(quotas.low.map(|text| (Alarm::QuotaLow, text)));

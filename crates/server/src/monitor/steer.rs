@@ -11,8 +11,6 @@ use tokio::time::Instant;
 
 use super::steering::{Outlook, Peer, duty};
 use super::{Host, Monitor, Replica};
-use crate::membership::Membership;
-use crate::membership::changes;
 use crate::metrics;
 use crate::replica::disk::is_slow;
 
@@ -55,7 +53,7 @@ pub(super) async fn watch(monitor: &Monitor, replica: &Arc<Replica>) -> Infallib
             running.is_finished() && started.elapsed() >= HAND_OVER_INTERVAL
         });
         if let Some(successor) = duty.hand_over.filter(|_| is_due) {
-            let task = step_down(monitor.membership.clone(), replica.clone(), successor);
+            let task = step_down(replica.clone(), successor);
             let running = tokio::spawn(quorate_runtime::tasks::run_once("hand-over", task));
             hand_over = Some((Instant::now(), running));
         }
@@ -101,7 +99,7 @@ fn outlook(replica: &Replica) -> Outlook {
     }
 }
 
-async fn step_down(members: Arc<Membership>, replica: Arc<Replica>, successor: MemberId) {
+async fn step_down(replica: Arc<Replica>, successor: MemberId) {
     // An election needs disk writes on a quorum. If it had to wait for this slow disk, there would be no leader to
     // renew leases in the meantime.
     let consensus = replica.consensus();
@@ -114,11 +112,10 @@ async fn step_down(members: Arc<Membership>, replica: Arc<Replica>, successor: M
         .collect();
     let alarms = alarms.join("; ");
     tracing::warn!(successor = successor.0, "transferring leadership: {alarms}");
-    if let Err(status) = changes::hand_over_to(&members, successor, &alarms).await {
+    if let Err(error) = replica.membership().hand_over(successor, &alarms).await {
         tracing::warn!(
             successor = successor.0,
-            "failed to transfer leadership: {}",
-            status.message()
+            "failed to transfer leadership: {error}"
         );
     }
 }

@@ -87,7 +87,7 @@ fn has_disk_space(disk: Option<DiskState>) -> bool {
 }
 
 fn quorum(outlook: &Outlook) -> usize {
-    (outlook.peers.len() + usize::from(outlook.voter)) / 2 + 1
+    quorate_replica::quorum(outlook.peers.len() + usize::from(outlook.voter))
 }
 
 /// The reason to reject writes, if some disks are nearly full and no quorum is known to have enough space.

@@ -13,7 +13,7 @@ use super::{
     Monitor, backup, data, disk_space, disturbances, level, log, network, objects, peers,
     replica_events, scrape, settings, space, steer,
 };
-use crate::membership::{announced, attributes, existing_backup, replacement};
+use crate::membership::{existing_backup, moves};
 use crate::replica::host::Host;
 use crate::replica::{Replica, lost_entries, resolved_peers};
 
@@ -38,7 +38,7 @@ async fn in_background(
 
 /// Waits until this process is a cluster member, then monitors it until it must go out of service. Returns the reason.
 pub(crate) async fn run(monitor: &Arc<Monitor>) -> String {
-    let (host, members) = (&monitor.host, &monitor.membership);
+    let host = &monitor.host;
     let replica = tokio::select! {
         // Biased, so that an existing member, especially in a drill cluster, never runs the check for an existing
         // backup.
@@ -55,14 +55,12 @@ pub(crate) async fn run(monitor: &Arc<Monitor>) -> String {
         it = run_restarting("disk-duty", || steer::watch(monitor, replica)) => never(it),
         it = run_restarting("network", || network::watch(host, replica)) => never(it),
         it = run_restarting("disturbances", || disturbances::watch(monitor, replica)) => never(it),
-        it = run_restarting("member-attributes", || attributes::publish(members, replica)) => never(it),
-        it = run_restarting("announced-members", || announced::complete(members, replica)) => never(it),
-        it = run_restarting("member-replacement", || replacement::watch(members, replica)) => never(it),
+        it = run_restarting("moved-members", || moves::follow(replica)) => never(it),
         it = run_restarting("leader-changes", || scrape::count_leader_changes(replica)) => never(it),
         it = run_restarting("resolved-peers", || resolved_peers::keep_current(directory, replica.links())) => never(it),
         it = run_restarting("disk-space", || space::watch(monitor, replica)) => never(it),
         it = run_restarting("log-size", || log::watch(host, replica)) => never(it),
-        it = run_restarting("feature-level", || level::watch(members, replica)) => never(it),
+        it = run_restarting("feature-level", || level::watch(replica)) => never(it),
         it = run_restarting("backup", || in_background(host, backup::watch(monitor.clone(), replica.clone()))) => never(it),
         it = run_restarting("object-store", || objects::watch(host, replica)) => never(it),
         it = run_restarting("replica-events", || replica_events::watch(host, replica)) => never(it),

@@ -122,7 +122,8 @@ pub(super) async fn serve(
     };
     let callers = futures::stream::select_all(listeners.into_iter().map(accept));
     let admitting = admission.clone();
-    let (mut rejected, probe_callers) = probes::filter();
+    let client_api = host.config().etcd_client_api.then_some(client_api);
+    let (mut rejected, probe_callers) = probes::filter(client_api.is_some());
     let callers = callers.filter_map(move |caller| {
         let caller = caller
             .ok()
@@ -172,7 +173,11 @@ pub(super) async fn serve(
         .layer(MapResponseLayer::new(context.note_own_writes()))
         .layer(context.forward.clone())
         .service(Routes::from(router).prepare());
-    let probe_service = probes::service(service.clone());
+    let probe_service = SharedPort {
+        etcd: probes::service(service.clone(), admission.availability()),
+        client_api: client_api.clone(),
+        takes_logins: true,
+    };
     let probing = serve_port(
         probe_callers,
         probe_service,
@@ -182,7 +187,8 @@ pub(super) async fn serve(
     );
     let service = SharedPort {
         etcd: service,
-        client_api: host.config().etcd_client_api.then_some(client_api),
+        client_api,
+        takes_logins: false,
     };
     let fast_path = context.fast_path.clone();
     let factory = Some(fast_path.factory());

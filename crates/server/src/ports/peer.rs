@@ -36,7 +36,7 @@ use crate::access::audit::AuditTrail;
 use crate::membership::existing_backup;
 use crate::monitor::Monitor;
 use crate::monitor::backup;
-use crate::monitor::status::health;
+use crate::monitor::status::{health, status};
 use crate::replica::Replica;
 use crate::replica::host::Host;
 use crate::replica::leader_requests::{self, LeaderRequest, SetNoSpace};
@@ -470,6 +470,7 @@ impl Peer for PeerService {
             }),
             backup_target: replica.backup().settings().store.redacted_url(),
             disturbances: Some(self.monitor.disturbances.report(replica)),
+            status: Some(status(&self.host)),
             acknowledged_term,
             acknowledged_index,
             stalled: consensus.leading_term().is_some() && replica.is_stalled(),

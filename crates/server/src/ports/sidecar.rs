@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
+use quorate_membership::Url;
 use quorate_rpc::sidecar::{ReplicaStatus, SidecarTarget};
 use tokio::runtime::Handle;
 
-use crate::membership::attributes::attributes_of;
 use crate::monitor::Condition;
 use crate::monitor::status::health_without_alarms;
 use crate::replica::host::Host;
@@ -35,16 +35,15 @@ impl SidecarTarget for SidecarPort {
         status.cluster_id.clone_from(&identity.cluster_id);
         status.node_id = identity.node_id.0;
         status.is_leader = replica.node().is_leading();
-        for (id, member) in replica.consensus().members() {
-            let url = attributes_of(host, id).unwrap_or_default().etcd_url;
-            status
-                .etcd_addresses
-                .extend(url.split_once("://").map(|(_, address)| address.to_owned()));
-            if id == identity.node_id && host.settings().serves_milvus() {
+        for entry in replica.membership().roster().entries {
+            // One address for each member, because the sidecar counts them.
+            let url = Url::reachable(&entry.etcd_urls).map(|it| it.address.clone());
+            status.etcd_addresses.extend(url);
+            if entry.id == identity.node_id && host.settings().serves_milvus() {
                 status.datacoord_address = replica
                     .coordinator()
                     .settings()
-                    .datacoord_address(&member.client_addr);
+                    .datacoord_address(&entry.member.client_addr);
             }
         }
         status

@@ -11,7 +11,7 @@ use super::Replica;
 use crate::config::Config;
 
 /// The IDs that etcd derives from the peer URLs and the token of an initial cluster.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct DerivedIds {
     pub(crate) cluster: u64,
     /// In the order of the node IDs, which start at 1.
@@ -45,20 +45,19 @@ impl DerivedIds {
             .unwrap_or_default()
     }
 
+    pub(super) fn derived(&self, node: MemberId) -> Option<u64> {
+        let at = usize::try_from(node.0.checked_sub(1)?).ok()?;
+        self.members.get(at).copied()
+    }
+
     pub(super) fn member(&self, state: &State, node: MemberId) -> u64 {
         let logged = state
             .member_attributes()
             .iter()
             .find(|it| it.node_id == node.0 && it.etcd_id != 0);
-        let derived = || {
-            (1..)
-                .zip(&self.members)
-                .find(|(id, _)| *id == node.0)
-                .map(|(_, id)| *id)
-        };
         logged
             .map(|it| it.etcd_id)
-            .or_else(derived)
+            .or_else(|| self.derived(node))
             .unwrap_or(node.0)
     }
 }

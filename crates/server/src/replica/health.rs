@@ -27,14 +27,6 @@ pub(crate) struct PeerReport {
     pub(crate) disk: DiskState,
     pub(crate) marks: Vec<StateMark>,
     pub(crate) row_hashes: Vec<StateMark>,
-    /// The peer knows of no serving leader, and is not one itself.
-    pub(crate) leaderless: bool,
-    /// The highest feature level that the peer supports.
-    pub(crate) feature_level: u32,
-    /// Term and index of the last entry that this replica has acknowledged to the peer.
-    pub(crate) acknowledged: (u64, u64),
-    /// The peer leads, but cannot commit its entries.
-    pub(crate) stalled: bool,
     pub(crate) response: Arc<HealthResponse>,
 }
 
@@ -119,14 +111,14 @@ impl ReplicaHealth {
     /// index has advanced since, which proves that the leader has a quorum.
     pub(crate) fn is_leaderless(&self, id: MemberId, applied: u64) -> bool {
         let report = self.report_of(id);
-        report.is_some_and(|report| report.leaderless && report.applied == applied)
+        report.is_some_and(|report| report.response.leaderless && report.applied == applied)
     }
 
     /// Whether the leader `id` reports that it cannot commit entries. The report is ignored if this replica's `applied`
     /// index has advanced since.
     pub(crate) fn is_stalled(&self, id: MemberId, applied: u64) -> bool {
         let report = self.report_of(id);
-        report.is_some_and(|report| report.stalled && report.applied == applied)
+        report.is_some_and(|report| report.response.stalled && report.applied == applied)
     }
 
     /// Whether a peer failed to respond to the latest health request, and its last report has expired.
@@ -138,7 +130,8 @@ impl ReplicaHealth {
     /// Term and index of the last entry that this replica has acknowledged, according to its peers.
     pub(crate) fn acknowledged(&self) -> (u64, u64) {
         let peers = self.peers.lock();
-        let known = peers.values().map(|report| report.acknowledged);
+        let responses = peers.values().map(|report| &report.response);
+        let known = responses.map(|it| (it.acknowledged_term, it.acknowledged_index));
         known.max().unwrap_or_default()
     }
 

@@ -9,6 +9,7 @@ use quorate_coord::Runtimes;
 use quorate_coord::{BackupRetention, Clients, Coordinator};
 use quorate_etcd_server::EtcdServer;
 use quorate_leadership::Node;
+use quorate_membership::{Membership, Peers};
 use quorate_replica::Consensus;
 use quorate_replica::clock::Clocks;
 
@@ -24,18 +25,21 @@ pub struct Subsystems {
     pub backup: Arc<Backup>,
     /// Tokens, the audit trail, events and checks.
     pub admin: Arc<Admin>,
+    /// Member changes.
+    pub membership: Arc<Membership>,
     /// The DataCoord.
     pub coordinator: Arc<Coordinator>,
 }
 
 impl Subsystems {
-    /// Starts the subsystems. The proposer and the etcd server's loops run in the current runtime, and the other
-    /// subsystems' loops in `runtimes`.
+    /// Starts the subsystems. The proposer and the loops of etcd and membership run in the current runtime, and the
+    /// other loops in `runtimes`.
     pub fn start(
         config: &Config,
         consensus: Consensus,
         clocks: Arc<dyn Clocks>,
         clients: Clients,
+        peers: Arc<dyn Peers>,
         alarms: Arc<Alarms>,
         runtimes: Runtimes,
     ) -> Self {
@@ -44,6 +48,7 @@ impl Subsystems {
         let etcd = EtcdServer::new(config.etcd.clone(), node.clone());
         let backup = Backup::new(config.backup(), node.clone(), background.clone());
         let admin = Admin::new(config.admin(), node.clone(), background.clone());
+        let membership = Membership::new(config.membership(), node.clone(), peers);
         let retaining = backup.clone();
         let retention = Box::new(move || BackupRetention {
             is_behind: retaining.is_behind(),
@@ -62,6 +67,7 @@ impl Subsystems {
             etcd.clone(),
             backup.clone(),
             admin.clone(),
+            membership.clone(),
             coordinator.clone(),
         ]);
         Self {
@@ -69,6 +75,7 @@ impl Subsystems {
             etcd,
             backup,
             admin,
+            membership,
             coordinator,
         }
     }

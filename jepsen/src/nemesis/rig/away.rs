@@ -2,6 +2,7 @@
 //! behind them.
 
 use std::fs;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
@@ -9,11 +10,14 @@ use anyhow::{Context, Result};
 use super::{Ongoing, Rig, Told};
 use crate::cluster::Member;
 use crate::fault::clock::Clock;
+use crate::nemesis::etcd_member::leave_pending;
 use crate::nemesis::plan::Act;
 use crate::wait::until_within;
 
 /// How long a replica may take to come back in a rolling restart, which other faults can disturb.
 const BACK_TIMEOUT: Duration = Duration::from_secs(10);
+/// The feature level from which the etcd API adds members.
+const MEMBER_ADD_LEVEL: u32 = 7;
 /// How long it may take until the log is purged behind a replica that is stopped.
 const CUT_TIMEOUT: Duration = Duration::from_secs(40);
 /// How soon a resumed process reads its clock.
@@ -24,11 +28,27 @@ const STOOD_MIN: Duration = Duration::from_secs(1);
 const TOUCHED: [&str; 4] = ["dropped", "delayed", "doubled", "overtaking"];
 
 impl Rig {
+    /// A rolling restart. If it is an upgrade, a member is added before it, and starts only afterwards.
+    pub(super) async fn roll(&mut self) -> Result<Ongoing> {
+        let before = std::mem::replace(&mut self.programs.quorate, self.latest.clone());
+        let level = self.cluster.status(0).await.map(|it| it.feature_level);
+        if before == self.latest || level < Some(MEMBER_ADD_LEVEL) {
+            return self.restart_in_turn(before, "").await;
+        }
+        let pending = leave_pending(self.spare(), self.cluster.etcd_addresses()).await?;
+        let rolled = self
+            .restart_in_turn(before, ", and completed a pending MemberAdd")
+            .await?;
+        pending
+            .await
+            .context("the MemberAdd from before the upgrade")?;
+        Ok(rolled)
+    }
+
     /// Restarts the replicas in turn with the latest version, the leader last. Each must be back before the next one
     /// stops.
-    pub(super) async fn roll(&mut self) -> Result<Ongoing> {
+    async fn restart_in_turn(&mut self, before: PathBuf, remark: &str) -> Result<Ongoing> {
         let now = self.latest.clone();
-        let before = std::mem::replace(&mut self.programs.quorate, now.clone());
         let leader = self.cluster.leader().await.map(|leader| leader.index);
         let mut order: Vec<usize> = (0..self.cluster.len()).collect();
         order.sort_by_key(|index| Some(*index) == leader);
@@ -59,7 +79,7 @@ impl Rig {
             order.join(", ")
         );
         if now != before {
-            told += &format!("; they run {} now", now.display());
+            told += &format!("; they run {} now{remark}", now.display());
         }
         Ok(Ongoing::proved(told))
     }

@@ -3,15 +3,15 @@
 use std::time::Duration;
 
 use futures::future::join_all;
+use quorate_membership::verdict::ReplicaVerdict;
 use quorate_rpc::Client;
 use quorate_rpc::proto::quorate::admin::{
-    ChangedSetting, ReloadConfigRequest, ReloadConfigResponse, StatusResponse,
+    ChangedSetting, ReloadConfigRequest, ReloadConfigResponse,
 };
 use serde::Serialize;
 
 use crate::answer::CommandOutput;
-use crate::cmd::status::{ask_all_admitted, root_of};
-use crate::cmd::{admin, within};
+use crate::cmd::survey;
 use crate::context::Context;
 use crate::error::{CliError, Exit};
 
@@ -39,12 +39,8 @@ struct ChangeView {
 
 pub(super) async fn run(context: &Context) -> Result<CommandOutput, CliError> {
     let client = context.client()?;
-    let known = ask_all_admitted(&client).await?;
-    let told = known
-        .into_iter()
-        .map(|(address, known)| one(&client, address, known));
-    let mut views = join_all(told).await;
-    views.sort_by(|a, b| (a.node_id, &a.client_address).cmp(&(b.node_id, &b.client_address)));
+    let verdict = survey::verdict(&client).await?;
+    let views = join_all(verdict.started().map(|it| one(&client, it))).await;
     let is_wrong = views.iter().any(|view| !view.problems.is_empty());
     let is_silent = views.is_empty() || views.iter().any(|view| view.error.is_some());
     let text: Vec<String> = views.iter().map(text_of).collect();
@@ -54,37 +50,31 @@ pub(super) async fn run(context: &Context) -> Result<CommandOutput, CliError> {
         .exit_unless(!is_wrong, Exit::Failed))
 }
 
-async fn one(
-    client: &Client,
-    address: String,
-    known: Result<StatusResponse, String>,
-) -> ReplicaView {
-    let (node_id, answer) = match known {
-        Ok(status) => (status.node_id, reload(client, &address).await),
-        Err(error) => (0, Err(error)),
+async fn one(client: &Client, replica: &ReplicaVerdict) -> ReplicaView {
+    let send = async |mut admin: survey::Admin, request| admin.reload_config(request).await;
+    let answer = match &replica.report.status {
+        Ok(_) => {
+            survey::ask(
+                client,
+                replica,
+                ReloadConfigRequest {},
+                REPLICA_TIMEOUT,
+                send,
+            )
+            .await
+        }
+        Err(error) => Err(error.clone()),
     };
     let (answer, error) = match answer {
         Ok(answer) => (answer, None),
         Err(error) => (ReloadConfigResponse::default(), Some(error)),
     };
     ReplicaView {
-        client_address: address,
-        node_id,
+        client_address: replica.report.address.clone(),
+        node_id: replica.id(),
         error,
         changed: answer.changed.into_iter().map(change_view).collect(),
         problems: answer.problems,
-    }
-}
-
-async fn reload(client: &Client, address: &str) -> Result<ReloadConfigResponse, String> {
-    let replica = client
-        .channel_to(address)
-        .await
-        .map_err(|error| root_of(&error))?;
-    let request = within(ReloadConfigRequest {}, REPLICA_TIMEOUT);
-    match admin(replica).reload_config(request).await {
-        Ok(answer) => Ok(answer.into_inner()),
-        Err(status) => Err(status.message().to_owned()),
     }
 }
 

@@ -1,25 +1,24 @@
 //! `quorate member apply`: observes the replicas and makes the next change, until they are the listed members. It keeps
 //! no state, so it can be interrupted and repeated.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use quorate_rpc::Client;
 use quorate_rpc::proto::quorate::admin::{
-    AddMemberRequest, InitRequest, PromoteMemberRequest, RemoveMemberRequest,
-    TransferLeaderRequest, UpdateMemberRequest,
+    AddMemberRequest, InitRequest, PromoteMemberRequest, RemoveMemberRequest, Replica,
+    TransferLeaderRequest,
 };
 use quorate_runtime::stderr::tell;
 use serde::Serialize;
 use tokio::time::Instant;
 use tonic::{Code, Status};
 
-use super::observe::observe;
-use super::plan::{Change, Desired, Step, forecast, next_step};
-use super::{CALL_TIMEOUT, parse};
+use super::observe::{find_mistake, observe};
+use super::plan::{A_LEADER, Change, Desired, Step, forecast, next_step};
+use super::{CALL_TIMEOUT, parse_list, timed, update_request};
 use crate::answer::CommandOutput;
-use crate::cmd::status::is_rejection;
-use crate::cmd::{admin, refused, within};
+use crate::cmd::survey::is_rejection;
+use crate::cmd::{admin, refused};
 use crate::context::{Context, DEFAULT_ENDPOINT};
 use crate::error::{CliError, Exit};
 use crate::shutdown;
@@ -30,17 +29,18 @@ const NOTICE_DELAY: Duration = Duration::from_secs(2);
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
-    /// Peer address and client address of each replica that should be a voter; all other members are removed
-    #[arg(long, required = true, value_delimiter = ',', value_name = "PEER=CLIENT,…", value_parser = parse)]
-    members: Vec<(String, String)>,
+    /// Host of each replica that should be a voter, or PEER=CLIENT; all other members are removed
+    #[arg(long, required = true, value_name = "HOST,…")]
+    members: Vec<String>,
     /// Show the changes without making them
     #[arg(long)]
     dry_run: bool,
     /// Only remove the members that are not listed; do not form the cluster or add members
     #[arg(long)]
     remove_only: bool,
-    /// With --remove-only: succeed if there is no leader, unless a replica knows a member to remove
-    #[arg(long, requires = "remove_only")]
+    /// Form a cluster even if --endpoints does not respond. With --remove-only: succeed if there is no leader, unless a
+    /// replica knows a member to remove
+    #[arg(long)]
     skip_if_down: bool,
     /// How long to wait for replicas to start and catch up: seconds, or a duration such as 30m
     #[arg(long, default_value_t = 600, value_name = "SECONDS", value_parser = crate::cli::duration::seconds(1..=u64::MAX))]
@@ -87,34 +87,30 @@ fn view_of(change: &Change) -> ChangeView {
 }
 
 pub(super) async fn run(context: &Context, args: Args) -> Result<CommandOutput, CliError> {
-    let mut seen = BTreeSet::new();
-    let repeated = args
-        .members
-        .iter()
-        .flat_map(|(peer, client)| [peer, client])
-        .find(|address| !seen.insert(*address));
-    if let Some(twice) = repeated {
-        return Err(CliError::usage(format!("--members lists {twice} twice")));
-    }
-    let mut members = args.members;
+    let mut members = parse_list(&args.members)?;
     members.sort();
     let listed: Vec<String> = members.iter().map(|(_, client)| client.clone()).collect();
     let client = context
         .with_endpoints_from("--members", listed.clone())
         .client()?;
+    if let Some(target) = context.target().get().filter(|_| !args.remove_only)
+        && let Some(mistake) = find_mistake(target, &members).await
+    {
+        return Err(CliError::failed(anyhow::Error::msg(mistake)).hint("correct --members"));
+    }
     // The default endpoint may be an unrelated local cluster.
     let given = context
         .endpoints()
         .iter()
         .filter(|address| *address != DEFAULT_ENDPOINT);
-    let addresses = listed.into_iter().chain(given.cloned()).collect();
+    let addresses: Vec<String> = listed.into_iter().chain(given.cloned()).collect();
     let desired = Desired {
         members,
         remove_only: args.remove_only,
         skip_if_down: args.skip_if_down,
     };
     let (changes, last) = match args.dry_run {
-        true => forecast(&desired, observe(&client, &addresses).await?),
+        true => forecast(&desired, observe(&client, &addresses).await?.0),
         false => {
             // The first process of a container ignores signals that it does not handle, and would outlive its Job.
             let (stop, timeout) = (
@@ -138,13 +134,15 @@ pub(super) async fn run(context: &Context, args: Args) -> Result<CommandOutput, 
 async fn converge(
     client: &Client,
     desired: &Desired,
-    addresses: &BTreeSet<String>,
+    addresses: &[String],
     timeout: Duration,
 ) -> Result<(Vec<Change>, Step), CliError> {
     let (began, mut changes, mut previous) = (Instant::now(), Vec::new(), None);
     let (mut announced, mut reported, mut reported_at) = (None, String::new(), began);
+    let mut follow_up = None;
     loop {
-        let step = next_step(desired, &observe(client, addresses).await?);
+        let (observed, outage) = observe(client, addresses).await?;
+        let step = follow_up.take().unwrap_or(next_step(desired, &observed));
         let is_repeated = previous.replace(step.clone()).as_ref() == Some(&step);
         let reason = match step {
             // The replicas respond at different moments, so one that has just joined can look empty once.
@@ -164,11 +162,12 @@ async fn converge(
                     reported_at = Instant::now();
                 }
                 match send(client, desired, &at, &change).await {
-                    Ok(()) if changes.last() != Some(&change) => {
+                    Ok(next) if changes.last() != Some(&change) => {
+                        follow_up = next.map(|next| Step::Change(at, next));
                         changes.push(change);
                         continue;
                     }
-                    Ok(()) => "the leader to report the change".to_owned(),
+                    Ok(_) => "the leader to report the change".to_owned(),
                     Err(status)
                         if is_rejection(&status) || status.code() == Code::InvalidArgument =>
                     {
@@ -177,6 +176,7 @@ async fn converge(
                     Err(status) => format!("{at} to {description} ({})", status.message()),
                 }
             }
+            Step::Wait(what) if what == A_LEADER => format!("{what} ({outage})"),
             Step::Wait(reason) => reason,
             last => return Ok((changes, last)),
         };
@@ -191,73 +191,51 @@ async fn converge(
     }
 }
 
-/// Sends a change once. After a failure, the next observation shows what remains to be done.
-async fn send(client: &Client, desired: &Desired, at: &str, change: &Change) -> Result<(), Status> {
+/// Sends a change once. After a failure, the next observation shows what remains to be done. An addition returns
+/// the promotion, which the leader makes even if this command ends, unless the feature level is below 7.
+async fn send(
+    client: &Client,
+    desired: &Desired,
+    at: &str,
+    change: &Change,
+) -> Result<Option<Change>, Status> {
     let sending = async {
         let channel = client.channel_to(at).await;
-        let mut replica = admin(channel.map_err(|error| Status::unavailable(error.to_string()))?);
+        let mut admin = admin(channel.map_err(|error| Status::unavailable(error.to_string()))?);
         match change.clone() {
             Change::Form => {
-                let request = InitRequest {
-                    members: desired.replicas(),
-                };
-                replica.init(within(request, CALL_TIMEOUT)).await.map(drop)
+                let members = desired.replicas();
+                admin.init(timed(InitRequest { members })).await?;
             }
-            Change::AddLearner(it) => {
+            Change::AddLearner(mut it) => {
                 let request = AddMemberRequest {
-                    peer_address: it.peer_address,
-                    client_address: it.client_address,
-                    promote: false,
+                    peer_address: it.peer_address.clone(),
+                    client_address: it.client_address.clone(),
+                    promote: true,
                 };
-                replica
-                    .add_member(within(request, CALL_TIMEOUT))
-                    .await
-                    .map(drop)
+                it.node_id = admin.add_member(timed(request)).await?.get_ref().node_id;
+                return Ok(Some(Change::Promote(it)));
             }
-            Change::Promote(it) => {
-                let request = PromoteMemberRequest {
-                    node_id: it.node_id,
-                };
-                replica
-                    .promote_member(within(request, CALL_TIMEOUT))
-                    .await
-                    .map(drop)
+            Change::Promote(Replica { node_id, .. }) => {
+                let request = PromoteMemberRequest { node_id };
+                admin.promote_member(timed(request)).await?;
             }
-            Change::Update(it) => {
-                let request = UpdateMemberRequest {
-                    node_id: it.node_id,
-                    peer_address: it.peer_address,
-                    client_address: it.client_address,
-                };
-                replica
-                    .update_member(within(request, CALL_TIMEOUT))
-                    .await
-                    .map(drop)
+            Change::Update(it) => drop(admin.update_member(update_request(it)).await?),
+            Change::TransferLeader(Replica { node_id, .. }) => {
+                let request = TransferLeaderRequest { node_id };
+                admin.transfer_leader(timed(request)).await?;
             }
-            Change::TransferLeader(it) => {
-                let request = TransferLeaderRequest {
-                    node_id: it.node_id,
-                };
-                replica
-                    .transfer_leader(within(request, CALL_TIMEOUT))
-                    .await
-                    .map(drop)
-            }
-            Change::Remove(it) | Change::RemoveLost(it) => {
-                let request = RemoveMemberRequest {
-                    node_id: it.node_id,
-                };
-                replica
-                    .remove_member(within(request, CALL_TIMEOUT))
-                    .await
-                    .map(drop)
+            Change::Remove(Replica { node_id, .. })
+            | Change::RemoveLost(Replica { node_id, .. }) => {
+                let request = RemoveMemberRequest { node_id };
+                admin.remove_member(timed(request)).await?;
             }
         }
+        Ok(None)
     };
     let late = |_| Status::deadline_exceeded(format!("no response within {CALL_TIMEOUT:?}"));
-    tokio::time::timeout(CALL_TIMEOUT, sending)
-        .await
-        .map_err(late)?
+    let sent = tokio::time::timeout(CALL_TIMEOUT, sending).await;
+    sent.map_err(late)?
 }
 
 fn report(

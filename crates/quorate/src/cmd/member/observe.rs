@@ -1,76 +1,81 @@
 //! Collects what `quorate member apply` decides on: the status of the given replicas, and of all members they know.
 
-use std::collections::BTreeSet;
-
 use futures::future::join_all;
-use quorate_rpc::Client;
-use quorate_rpc::proto::quorate::admin::StatusResponse;
-use tonic::Status;
+use quorate_membership::Condition;
+use quorate_membership::verdict::{Report, judge};
+use quorate_rpc::channel::is_wildcard;
+use quorate_rpc::{Client, socket};
+use tokio::time::timeout;
 
 use super::plan::{Observed, Seen, View};
 use crate::cmd::refused;
-use crate::cmd::status::{is_rejection, request_status};
+use crate::cmd::survey::{REPLICA_TIMEOUT, request_status, survey};
+use crate::contact::Target;
 use crate::error::CliError;
 
-/// Asks the replicas at these client addresses, and then the other members. Fails if all that respond reject the
-/// request.
+/// Asks the replicas at these client addresses, and then the other members. Also returns why the cluster does not
+/// serve. Fails if all that respond reject the request.
 pub(super) async fn observe(
     client: &Client,
-    addresses: &BTreeSet<String>,
-) -> Result<Observed, CliError> {
-    let responses = ask(client, addresses).await;
-    let mut errors = responses
-        .iter()
-        .filter_map(|(_, response)| response.as_ref().err());
-    if responses.iter().all(|(_, response)| response.is_err())
-        && let Some(rejection) = errors.find(|status| is_rejection(status))
+    addresses: &[String],
+) -> Result<(Observed, String), CliError> {
+    let (reports, rejections) = survey(client, addresses.to_vec()).await;
+    if let Some((_, rejection)) = rejections.first()
+        && reports.iter().all(|it| it.status.is_err())
     {
         return Err(refused(rejection.clone()));
     }
-    let statuses = responses
-        .iter()
-        .filter_map(|(_, response)| response.as_ref().ok());
-    let clusters: BTreeSet<String> = statuses.clone().map(|it| it.cluster_id.clone()).collect();
-    let nodes: BTreeSet<u64> = statuses.clone().map(|it| it.node_id).collect();
-    let others = statuses
-        .flat_map(|it| &it.replicas)
-        .filter(|it| !nodes.contains(&it.node_id));
-    let others = others.map(|it| it.client_address.clone());
-    let others = others
-        .filter(|it| !it.is_empty() && !addresses.contains(it))
-        .collect();
-    let mut observed: Observed = responses
-        .into_iter()
-        .map(|(address, response)| (address, seen(response)))
-        .collect();
-    for (address, response) in ask(client, &others).await {
-        // A member's address may have passed to a replica of another cluster.
-        let seen = match seen(response) {
-            Seen::Member(view) if !clusters.contains(&view.cluster) => Seen::Unreachable(format!(
-                "a replica of cluster {} has this address",
-                view.cluster
-            )),
+    let verdict = judge(&reports);
+    let best = verdict.cluster;
+    let is_member = |address: &String| best.replicas.iter().any(|it| it.client_address == *address);
+    let observed = reports.into_iter().map(|report| {
+        let (address, is_given) = (report.address.clone(), report.is_given);
+        let advertised = report.status.as_ref().map(|it| it.client_address.clone());
+        let other = advertised
+            .ok()
+            .filter(|it| !it.is_empty() && *it != address);
+        let seen = match seen(report) {
+            Seen::Empty { node: 0 }
+                if best.leading
+                    && !is_member(&address)
+                    && let Some(other) = other =>
+            {
+                Seen::Misnamed(other)
+            }
+            Seen::Unreachable(_) if rejections.iter().any(|it| it.0 == address) => Seen::Rejecting,
+            // A member's address may have passed to a replica of another cluster.
+            Seen::Member(view) if !is_given && view.cluster != best.cluster_id => {
+                Seen::Unreachable(format!("cluster {} has this address", view.cluster))
+            }
             seen => seen,
         };
-        observed.insert(address, seen);
-    }
-    Ok(observed)
+        (address, seen)
+    });
+    Ok((observed.collect(), verdict.reason.unwrap_or_default()))
 }
 
-async fn ask(
-    client: &Client,
-    addresses: &BTreeSet<String>,
-) -> Vec<(String, Result<StatusResponse, Status>)> {
-    let requests = addresses
-        .iter()
-        .map(async |address| (address.clone(), request_status(client, address).await));
-    join_all(requests).await
+/// Describes a listed replica whose addresses can never work.
+pub(super) async fn find_mistake(target: &Target, members: &[(String, String)]) -> Option<String> {
+    let checks = members.iter().map(async |(peer, client)| {
+        let Ok(status) = request_status(&target.client, client, None).await else {
+            return target.other_server_at(client).await;
+        };
+        let advertised = Some(status.peer_address).filter(|it| !it.is_empty() && it != peer)?;
+        let is_listed = status.replicas.iter().any(|it| it.peer_address == *peer);
+        if is_listed || is_wildcard(&advertised) {
+            return None;
+        }
+        // It may be another name for the same port.
+        let connecting = timeout(REPLICA_TIMEOUT, socket::connect(peer, None));
+        let problem = connecting.await.ok()?.err()?;
+        Some(format!("{client} advertises the peer address {advertised}, and {peer} does not work ({problem})"))
+    });
+    join_all(checks).await.into_iter().flatten().next()
 }
 
-fn seen(response: Result<StatusResponse, Status>) -> Seen {
-    match response {
-        Err(status) if is_rejection(&status) => Seen::Rejecting,
-        Err(status) => Seen::Unreachable(status.message().to_owned()),
+fn seen(report: Report) -> Seen {
+    match report.status {
+        Err(reason) => Seen::Unreachable(reason),
         Ok(status) if !status.removed_from.is_empty() => Seen::Removed {
             cluster: status.removed_from,
         },
@@ -79,13 +84,16 @@ fn seen(response: Result<StatusResponse, Status>) -> Seen {
         },
         Ok(status) => {
             let connected = status.peers.iter().filter(|peer| peer.problem.is_empty());
+            let moving = status.phases.iter().filter(|it| !it.moving_to.is_empty());
             Seen::Member(View {
+                is_ready: Condition::Ready.is(&status),
+                moving: moving.map(|it| it.node_id).collect(),
+                via: report.via,
                 connected: connected.map(|peer| peer.node_id).collect(),
                 cluster: status.cluster_id,
                 node: status.node_id,
                 term: status.term,
                 is_leader: status.leading,
-                is_ready: status.health == "ready",
                 members: status.replicas,
             })
         }

@@ -8,9 +8,13 @@ mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use quorate_replica::quorum;
 use quorate_rpc::proto::quorate::admin::Replica;
 
 pub(super) use forecast::forecast;
+
+/// The caller adds the reason from the verdict on the cluster.
+pub(super) const A_LEADER: &str = "a leader";
 
 /// The members that the operator wants.
 #[derive(Clone, Debug, Default)]
@@ -19,7 +23,8 @@ pub(super) struct Desired {
     pub(super) members: Vec<(String, String)>,
     /// Only remove the members that are not listed.
     pub(super) remove_only: bool,
-    /// Give up without an error if there is no leader, and no replica knows a member to remove.
+    /// Ignore `--endpoints` while they are down. When only removing, give up without an error if there is no leader,
+    /// and no replica knows a member to remove.
     pub(super) skip_if_down: bool,
 }
 
@@ -40,6 +45,8 @@ pub(super) enum Seen {
     Removed {
         cluster: String,
     },
+    /// It has no data, and advertises this other client address, so the leader would reject it.
+    Misnamed(String),
     Member(View),
 }
 
@@ -54,6 +61,10 @@ pub(super) struct View {
     pub(super) members: Vec<Replica>,
     /// The members to which it is connected.
     pub(super) connected: BTreeSet<u64>,
+    /// The members that have a pending move.
+    pub(super) moving: BTreeSet<u64>,
+    /// The replica through which it was asked, and which forwards changes to it.
+    pub(super) via: Option<String>,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -84,12 +95,7 @@ pub(super) enum Change {
 
 impl Desired {
     pub(super) fn replicas(&self) -> Vec<Replica> {
-        let replica = |(peer, client): &(String, String)| Replica {
-            peer_address: peer.clone(),
-            client_address: client.clone(),
-            ..Replica::default()
-        };
-        self.members.iter().map(replica).collect()
+        Vec::from_iter(self.members.iter().map(|it| super::replica(0, it)))
     }
 }
 
@@ -100,17 +106,13 @@ fn views(observed: &Observed) -> impl Iterator<Item = (&String, &View)> {
     })
 }
 
-fn quorum(voters: usize) -> usize {
-    voters / 2 + 1
-}
-
 /// Why the replica at this address is not a responding member, as something to wait for.
 fn absence(observed: &Observed, address: &str) -> String {
     match observed.get(address) {
         Some(Seen::Unreachable(reason)) => format!("{address} to respond ({reason})"),
         Some(Seen::Rejecting) => format!("{address} to accept the credentials"),
         Some(Seen::Member(view)) => format!(
-            "node {} at {address} to catch up, or to learn that it was removed",
+            "replica {} at {address} to catch up, or to learn that it was removed",
             view.node
         ),
         _ => format!("{address} to receive the log"),
@@ -128,6 +130,19 @@ pub(super) fn next_step(desired: &Desired, observed: &Observed) -> Step {
             view.cluster, foreign.cluster
         ));
     }
+    for (peer, client) in &desired.members {
+        let is_listed = |it: &Replica| desired.members.iter().any(|own| own.0 == it.peer_address);
+        let contradicts = |it: &&Replica| match it.client_address == *client {
+            true => it.peer_address != *peer && is_listed(it),
+            false => it.client_address == *peer && it.peer_address == *client,
+        };
+        if let Some(it) = view.members.iter().find(contradicts) {
+            return Step::Reject(format!(
+                "{peer}={client} is listed, but replica {} is {}={}; correct --members",
+                it.node_id, it.peer_address, it.client_address
+            ));
+        }
+    }
     let leaders = views(observed).filter(|(_, view)| view.is_leader);
     match leaders.max_by_key(|(_, view)| view.term) {
         Some((address, leader)) => Cluster::new(desired, observed, address, leader).next_step(),
@@ -136,7 +151,7 @@ pub(super) fn next_step(desired: &Desired, observed: &Observed) -> Step {
 }
 
 fn without_cluster(desired: &Desired, observed: &Observed) -> Step {
-    if desired.skip_if_down {
+    if desired.skip_if_down && desired.remove_only {
         return Step::Skip;
     }
     // Any replica that does not respond may have the cluster's data. Removing looks for unlisted ones, too.
@@ -145,11 +160,12 @@ fn without_cluster(desired: &Desired, observed: &Observed) -> Step {
         .iter()
         .filter(|(address, _)| desired.remove_only || is_listed(address));
     let is_unknown = |seen: &Seen| matches!(seen, Seen::Unreachable(_) | Seen::Rejecting);
+    let wait = |address| {
+        let absence = absence(observed, address);
+        Step::Wait(format!("{absence}, because it may have the cluster's data"))
+    };
     if let Some((address, _)) = relevant.clone().find(|(_, seen)| is_unknown(seen)) {
-        return Step::Wait(format!(
-            "{}, because it may have the cluster's data",
-            absence(observed, address)
-        ));
+        return wait(address);
     }
     if desired.remove_only {
         return Step::Done;
@@ -162,6 +178,10 @@ fn without_cluster(desired: &Desired, observed: &Observed) -> Step {
             "{address} has data of cluster {cluster}, from which it was removed, and no member of that cluster \
              responds; start its members or restore it, or empty that replica's data directory"
         ));
+    }
+    let endpoint = observed.iter().find(|(_, seen)| is_unknown(seen));
+    if let Some((address, _)) = endpoint.filter(|_| !desired.skip_if_down) {
+        return wait(address);
     }
     // An interrupted attempt continues at a replica that has its cluster ID.
     let first = relevant.clone().next();
@@ -181,36 +201,11 @@ fn without_leader(desired: &Desired, observed: &Observed) -> Step {
             .iter()
             .any(|(peer, _)| *peer == member.peer_address)
     };
-    if desired.skip_if_down && views(observed).all(|(_, view)| view.members.iter().all(is_listed)) {
+    let may_skip = desired.skip_if_down && desired.remove_only;
+    if may_skip && views(observed).all(|(_, view)| view.members.iter().all(is_listed)) {
         return Step::Skip;
     }
-    let newest = views(observed).max_by_key(|(_, view)| view.term);
-    let voters = newest.iter().flat_map(|(_, view)| &view.members);
-    let voters: Vec<&Replica> = voters.filter(|member| member.voter).collect();
-    let lost = voters
-        .iter()
-        .filter(|member| has_lost_data(observed, member))
-        .count();
-    if lost > 0 && voters.len() - lost < quorum(voters.len()) {
-        return Step::Wait(format!(
-            "a quorum: {lost} of {} voters have lost their data. Bring their volumes back, or stop a remaining \
-             replica and run `quorate recover` on it",
-            voters.len()
-        ));
-    }
-    let missing = voters
-        .iter()
-        .filter(|member| view_of(observed, member).is_none());
-    let missing: Vec<&str> = missing
-        .map(|member| member.client_address.as_str())
-        .collect();
-    Step::Wait(match missing.is_empty() {
-        true => "a leader".to_owned(),
-        false => format!(
-            "a leader; these voters do not respond: {}",
-            missing.join(", ")
-        ),
-    })
+    Step::Wait(A_LEADER.to_owned())
 }
 
 fn view_of<'a>(observed: &'a Observed, member: &Replica) -> Option<&'a View> {
@@ -270,7 +265,8 @@ impl<'a> Cluster<'a> {
     }
 
     fn change(&self, change: Change) -> Step {
-        Step::Change(self.leader_address.to_owned(), change)
+        let at = self.leader.via.as_deref().unwrap_or(self.leader_address);
+        Step::Change(at.to_owned(), change)
     }
 
     /// The members that are listed.
@@ -342,6 +338,9 @@ impl<'a> Cluster<'a> {
                     "{address} has data of another cluster, {cluster}; empty its data directory"
                 ))
             }
+            Some(Seen::Misnamed(other)) => Step::Reject(format!(
+                "{address} advertises {other}; list that address, or correct quorate.advertise.client"
+            )),
             Some(Seen::Empty { .. } | Seen::Removed { .. } | Seen::Rejecting) => {
                 self.change(Change::AddLearner(wanted.clone()))
             }
@@ -350,7 +349,9 @@ impl<'a> Cluster<'a> {
     }
 
     fn repair(&self, wanted: &Replica, member: &'a Replica) -> Option<Step> {
-        if member.peer_address != wanted.peer_address {
+        if member.peer_address != wanted.peer_address
+            || self.leader.moving.contains(&member.node_id)
+        {
             return Some(self.change(Change::Update(Replica {
                 node_id: member.node_id,
                 ..wanted.clone()
@@ -429,7 +430,7 @@ impl<'a> Cluster<'a> {
             let (address, member) = (&wanted.client_address, (*member)?);
             match self.observed.get(address) {
                 Some(Seen::Member(view)) if view.node != member.node_id => Some(format!(
-                    "{address} to respond as the member at {}, and not as node {}; check --members",
+                    "{address} to respond as the member at {}, and not as replica {}; check --members",
                     member.peer_address, view.node
                 )),
                 Some(Seen::Member(_)) if agrees(member) => None,

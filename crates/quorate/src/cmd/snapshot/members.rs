@@ -1,77 +1,70 @@
 //! The members of a restored cluster: from `--initial-cluster`, or from a replica's settings.
 
 use quorate_backup::InitialMember;
+use quorate_membership::list;
 use quorate_server::config::Config;
 
 use crate::error::CliError;
 
-/// `NAME=PEER=CLIENT`, or etcd's `NAME=URL`.
-pub(super) fn parse(text: &str) -> Result<InitialMember, String> {
-    let (name, peer, client) = match text.trim().split('=').collect::<Vec<_>>()[..] {
-        [name, peer, client] => (name, peer, client),
-        // Without the scheme it could be `PEER=CLIENT`, as for `quorate init`.
-        [name, url] if url.contains("://") => (name, url, ""),
-        _ => {
-            return Err("expected NAME=PEER=CLIENT, such as a=10.0.0.1:13334=10.0.0.1:13333, or NAME=URL, such as \
-                        a=http://10.0.0.1:2380"
-                .to_owned());
-        }
-    };
-    if name.is_empty() {
-        return Err("the name is empty".to_owned());
-    }
-    let address = |url: &str| {
-        let address = url.strip_prefix("http://").or(url.strip_prefix("https://"));
-        address.unwrap_or(url).to_owned()
-    };
-    Ok(InitialMember {
-        name: name.to_owned(),
-        peer_addr: address(peer),
-        client_addr: address(client),
-    })
-}
-
-/// All members, and the name of the one to restore.
+/// All members, and the name of the one to restore. `is_own_directory`: the settings are those of that replica.
 pub(super) fn resolve(
-    given: &[InitialMember],
+    given: &[String],
     name: Option<&str>,
     config: &Config,
+    is_own_directory: bool,
 ) -> Result<(Vec<InitialMember>, String), CliError> {
-    let of_address = |address: &String| InitialMember {
-        name: address.clone(),
-        peer_addr: address.clone(),
-        client_addr: String::new(),
+    let text = match given {
+        [] => config.initial_cluster.members.join(","),
+        given => given.join(","),
     };
-    let members = match (given, &config.initial_cluster.members[..]) {
-        ([], []) => {
-            return Err(CliError::usage(
-                "specify the new cluster's members with --initial-cluster, or pass settings that list them",
-            ));
-        }
-        ([], addresses) => addresses.iter().map(of_address).collect(),
-        _ => given.to_vec(),
-    };
-    let is_own = |it: &&InitialMember| it.peer_addr == config.peer_addr() || it.name == config.name;
-    let own = name
-        .or_else(|| Some(&members.iter().find(is_own)?.name))
-        .map(str::to_owned);
-    let own =
-        own.ok_or_else(|| CliError::usage("specify with --name which of the members to restore"))?;
-    Ok((members, own))
+    let listed = list::parse(&text).map_err(CliError::usage)?.into_iter();
+    let members = Vec::from_iter(listed.map(|it| InitialMember {
+        name: it.name,
+        peer_addr: it.peer,
+        client_addr: it.client.unwrap_or_default(),
+    }));
+    if members.is_empty() {
+        return Err(CliError::usage(
+            "specify the new cluster's members with --initial-cluster, or pass settings that list them",
+        ));
+    }
+    let at_address = members.iter().find(|it| it.peer_addr == config.peer_addr());
+    let own = at_address.or(members.iter().find(|it| it.name == config.name));
+    // A member that is listed by its host is named after its peer address.
+    let named = name.map(|name| {
+        let by_host = list::parse(name).ok().and_then(|mut it| it.pop());
+        let by_host = by_host.filter(|host| members.iter().any(|it| it.name == host.peer));
+        by_host.map_or_else(|| name.to_owned(), |it| it.peer)
+    });
+    match (named, own.map(|it| it.name.clone())) {
+        (Some(named), Some(own)) if named != own && is_own_directory => Err(CliError::usage(
+            format!("--name is {named}, but the settings are those of {own}; omit --name"),
+        )),
+        (Some(name), _) | (None, Some(name)) => Ok((members, name)),
+        (None, None) => Err(CliError::usage(
+            "specify with --name which of the members to restore",
+        )),
+    }
 }
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
-
     use super::*;
 
     #[test]
-    fn a_member_is_a_name_and_two_addresses_or_a_url() {
-        assert_eq!(parse("a=h:1=h:2").unwrap().client_addr, "h:2");
-        assert_eq!(parse("a=https://h:1").unwrap().peer_addr, "h:1");
-        for text in ["a=h:1", "=h:1=h:2", "h:1=h:2", "a=b=c=d", ""] {
-            assert!(parse(text).is_err(), "{text}");
-        }
+    fn a_name_must_agree_with_the_settings_of_the_directory() {
+        let config = Config {
+            advertise_peer: "h2:13334".to_owned(),
+            ..Config::default()
+        };
+        let own = |name, is_own| {
+            resolve(&["h1, h2".to_owned()], name, &config, is_own)
+                .ok()
+                .map(|it| it.1)
+        };
+        assert_eq!(own(None, true).as_deref(), Some("h2:13334"));
+        assert_eq!(own(Some("h2"), true).as_deref(), Some("h2:13334"));
+        assert_eq!(own(Some("h1"), true), None);
+        assert_eq!(own(Some("h1"), false).as_deref(), Some("h1:13334"));
     }
 }

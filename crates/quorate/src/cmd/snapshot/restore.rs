@@ -43,10 +43,10 @@ pub(crate) struct Args {
     /// Name of this replica in --initial-cluster. Default: the member with the replica's peer address
     #[arg(long, requires = "initial_cluster")]
     name: Option<String>,
-    /// Name, peer address and client address of every replica of the new cluster, or etcd's NAME=URL. Use the same list
+    /// Host of every replica of the new cluster, or PEER=CLIENT, NAME=PEER=CLIENT, or etcd's NAME=URL. Use the same list
     /// for every replica. Default: the replica's quorate.cluster.initial
-    #[arg(long, value_delimiter = ',', value_name = "NAME=PEER=CLIENT,…", value_parser = members::parse)]
-    initial_cluster: Vec<InitialMember>,
+    #[arg(long, value_name = "HOST,…")]
+    initial_cluster: Vec<String>,
     /// Any string, the same for every replica. It distinguishes clusters restored from the same state to the same
     /// addresses
     #[arg(long, default_value = "", hide_default_value = true)]
@@ -348,7 +348,8 @@ pub(super) async fn run(
     let data_dir = args.data_dir.as_ref().or(configured).cloned();
     let data_dir = data_dir
         .ok_or_else(|| CliError::usage("specify --data-dir, or pass settings that have it"))?;
-    let (members, name) = members::resolve(&args.initial_cluster, args.name.as_deref(), config)?;
+    let (name, is_own) = (args.name.as_deref(), configured == Some(&data_dir));
+    let (members, name) = members::resolve(&args.initial_cluster, name, config, is_own)?;
     let job = Job {
         url: access.url_or_target(args.file.as_deref())?,
         args: &args,

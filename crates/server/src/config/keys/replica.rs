@@ -4,8 +4,7 @@ use super::Key;
 use crate::config::ETCD_REQUEST_BYTES_MAX;
 use crate::config::disk::RESERVE_MIN;
 use crate::config::kind::{
-    HostPort, List, MANY, Maybe, Path, Quotas, SIZE, Switch, Text, Time, count, size_from,
-    size_within,
+    MANY, Maybe, Members, Path, Quotas, SIZE, Switch, Text, Time, count, size_from, size_within,
 };
 use crate::config::parse::{H, MS, S};
 
@@ -28,9 +27,9 @@ pub(super) static KEYS: &[Key] = &[
     key!(
         "quorate.cluster.initial",
         AfterRestart,
-        List(HostPort),
+        Members,
         initial_cluster.members,
-        "peer addresses of all replicas of a new cluster; once all are running with empty data directories, they form it without quorate init"
+        "hosts or peer addresses of all replicas of a new cluster; once all are running with empty data directories, they form it without quorate init"
     ),
     key!(
         "quorate.cluster.token",

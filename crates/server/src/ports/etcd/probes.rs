@@ -1,5 +1,6 @@
 //! Serves health checks and metrics while the etcd port is closed to clients. Prometheus must see that a replica has no
-//! leader, and a liveness probe must not restart it for that.
+//! leader, and a liveness probe must not restart it for that. A port that has the client API also keeps serving that,
+//! because `quorate status` and the repair commands are needed most without a leader.
 
 use std::convert::Infallible;
 use std::future::ready;
@@ -9,8 +10,10 @@ use futures::channel::mpsc;
 use futures::future::Either;
 use futures::{Stream, StreamExt};
 use http::{Request, Response, StatusCode};
+use quorate_rpc::etcd::Availability;
 use quorate_rpc::refusal::over_http;
 use quorate_rpc::tls::{Caller, ServerConnection};
+use tokio::sync::watch;
 use tokio::time::timeout;
 use tonic::body::Body;
 use tower::ServiceExt;
@@ -28,13 +31,21 @@ pub(super) fn is_probe(path: &str) -> bool {
 }
 
 /// Takes the connections that the port has rejected, yields those that may be probes, and closes the others.
-pub(super) fn filter() -> (
+pub(super) fn filter(
+    has_client_api: bool,
+) -> (
     mpsc::Sender<ServerConnection>,
     impl Stream<Item = ServerConnection>,
 ) {
     let (rejected, receiver) = mpsc::channel(WAITING_MAX);
-    let check = |mut connection: ServerConnection| async move {
-        let found = timeout(FIRST_BYTES_TIMEOUT, connection.may_request_page()).await;
+    let check = move |mut connection: ServerConnection| async move {
+        let is_wanted = async {
+            match connection.may_request_page().await? {
+                false if has_client_api => connection.is_quorate_client().await,
+                found => Ok(found),
+            }
+        };
+        let found = timeout(FIRST_BYTES_TIMEOUT, is_wanted).await;
         matches!(found, Ok(Ok(true))).then_some(connection)
     };
     (
@@ -46,8 +57,12 @@ pub(super) fn filter() -> (
     )
 }
 
-/// Passes probes to `inner`. Any other request closes its connection, so that the client fails over.
-pub(super) fn service<S>(inner: S) -> BoxCloneSyncService<Request<Body>, Response<Body>, Infallible>
+/// Passes probes to `inner`, and every request once the port is open. Any other closes its connection, so that the
+/// client fails over.
+pub(super) fn service<S>(
+    inner: S,
+    availability: watch::Receiver<Availability>,
+) -> BoxCloneSyncService<Request<Body>, Response<Body>, Infallible>
 where
     S: tower::Service<Request<Body>, Response = Response<Body>, Error = Infallible>
         + Clone
@@ -57,7 +72,7 @@ where
     S::Future: Send,
 {
     BoxCloneSyncService::new(tower::service_fn(move |request: Request<Body>| {
-        if is_probe(request.uri().path()) {
+        if is_probe(request.uri().path()) || *availability.borrow() != Availability::Closed {
             return Either::Left(inner.clone().oneshot(request));
         }
         if let Some(caller) = request.extensions().get::<Caller>() {

@@ -18,6 +18,8 @@ use crate::ports::context::ClientService;
 pub(super) struct SharedPort<S> {
     pub(super) etcd: S,
     pub(super) client_api: Option<ClientService>,
+    /// Logins go to `client_api` too, because `etcd` is closed.
+    pub(super) takes_logins: bool,
 }
 
 fn is_etcd_request(request: &Request<Body>) -> bool {
@@ -41,8 +43,9 @@ where
     }
 
     fn call(&mut self, request: Request<Body>) -> Self::Future {
+        let is_login = self.takes_logins && request.uri().path().ends_with(".Auth/Authenticate");
         match &self.client_api {
-            Some(client_api) if !is_etcd_request(&request) => {
+            Some(client_api) if is_login || !is_etcd_request(&request) => {
                 Either::Right(client_api.clone().oneshot(request))
             }
             _ => Either::Left(self.etcd.call(request)),

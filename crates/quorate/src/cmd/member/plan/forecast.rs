@@ -29,8 +29,9 @@ pub(in crate::cmd::member) fn forecast(
 
 /// Updates the observation as if the replica at `at` had made the change, and every member had applied it.
 pub(super) fn assume(desired: &Desired, observed: &mut Observed, at: &str, change: &Change) {
-    let mut leader = match observed.get(at) {
-        Some(Seen::Member(leader)) => leader.clone(),
+    let leaders = views(observed).filter(|(_, view)| view.is_leader);
+    let mut leader = match leaders.max_by_key(|(address, view)| (view.term, *address == at)) {
+        Some((_, leader)) => leader.clone(),
         _ => View {
             node: 1,
             ..View::default()
@@ -87,6 +88,9 @@ pub(super) fn assume(desired: &Desired, observed: &mut Observed, at: &str, chang
         if let Seen::Member(view) = seen {
             (view.is_leader, view.term) = (view.node == leader.node, leader.term);
             view.members.clone_from(&leader.members);
+            if let Change::Update(updated) = change {
+                view.moving.remove(&updated.node_id);
+            }
         }
     }
 }

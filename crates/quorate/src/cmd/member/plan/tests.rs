@@ -92,7 +92,13 @@ fn assert_begins(desired: &Desired, observed: Observed, expected: &str) {
 fn a_cluster_is_formed_only_if_every_listed_replica_is_known_to_be_empty() {
     let (three, none) = (desired(&[1, 2, 3]), || cluster(0, 0));
     assert_eq!(steps(&three, none()), "form, Done");
-    assert_eq!(steps(&three, with(none(), 7, down())), "form, Done");
+    assert_begins(&three, with(none(), 7, down()), "Wait(\"h7:1 to respond");
+    let first_install = Desired {
+        skip_if_down: true,
+        ..three.clone()
+    };
+    assert_eq!(steps(&first_install, with(none(), 7, down())), "form, Done");
+    assert_begins(&first_install, with(none(), 3, down()), "Wait");
     assert_begins(&three, with(none(), 3, down()), "Wait(\"h3:1 to respond");
     assert_begins(&three, with(none(), 3, Seen::Rejecting), "Wait");
     assert_begins(&three, with(none(), 3, removed("c")), "Reject");
@@ -143,11 +149,7 @@ fn a_member_that_lost_its_data_is_replaced_only_with_a_quorum() {
         "remove h2, add h2, promote h2, Done"
     );
     let two_lost = |leader| with(with(cluster(3, leader), 2, EMPTY), 3, EMPTY);
-    assert_begins(
-        &three,
-        two_lost(0),
-        "Wait(\"a quorum: 2 of 3 voters have lost their data",
-    );
+    assert_begins(&three, two_lost(0), "Wait(\"a leader");
     assert_begins(&three, two_lost(1), "Wait");
     assert_begins(
         &three,
@@ -189,17 +191,18 @@ fn a_moved_member_keeps_its_id() {
 }
 
 #[test]
-fn swapped_client_addresses_are_not_reported_as_applied() {
+fn addresses_that_can_never_work_are_rejected() {
     let members = [("h1:2", 2), ("h2:2", 1)].map(|(peer, host)| (peer.to_owned(), client(host)));
     let swapped = Desired {
         members: members.into(),
         ..Desired::default()
     };
-    assert_begins(
-        &swapped,
-        cluster(2, 1),
-        "Wait(\"h2:1 to respond as the member at h1:2",
-    );
+    assert_begins(&swapped, cluster(2, 1), "Reject(\"h1:2=h2:1 is listed");
+    let mut reversed = desired(&[1, 2]);
+    reversed.members.push((client(3), "h3:2".to_owned()));
+    assert_begins(&reversed, with(cluster(3, 1), 3, down()), "Reject");
+    let misnamed = with(cluster(1, 1), 2, Seen::Misnamed("other:1".to_owned()));
+    assert_begins(&desired(&[1, 2]), misnamed, "Reject");
 }
 
 #[test]

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::recovery;
+use super::recovery::{self, closure};
 use crate::feature::INDEXED_INPUTS;
 use crate::id::{CollectionId, PartitionId, SegmentId};
 use crate::model::{IndexBuild, Level, Segment, index};
@@ -252,15 +252,15 @@ impl Before {
                 handoff.dropped.push(dropped);
             }
         }
+        // Readers of an input need the deltalogs of everything made from it.
+        let outdated = closure(self.filed, |id| state.parents_of(id));
         for (id, (collection, segment)) in &self.loaded {
             let handoff = entry(&mut handoffs, *collection);
             if !after.contains_key(id) {
                 if !handoff.covers(segment) {
                     handoff.release.push(*id);
                 }
-            } else if self.filed.contains(id)
-                || !recovery::descendants(state, *id).is_disjoint(&self.filed)
-            {
+            } else if outdated.contains(id) {
                 handoff.reload.push(*id);
             }
         }
@@ -291,15 +291,9 @@ fn standing(segment: &Segment) -> (bool, bool, bool) {
 
 /// These segments and all their relatives by compaction.
 fn family(state: &State, touched: BTreeSet<SegmentId>) -> BTreeSet<SegmentId> {
-    let mut family = BTreeSet::new();
-    let mut open: Vec<SegmentId> = touched.into_iter().collect();
-    while let Some(id) = open.pop() {
-        if family.insert(id) {
-            open.extend(state.parents_of(id));
-            open.extend(state.children_of(id));
-        }
-    }
-    family
+    closure(touched, |id| {
+        state.parents_of(id).iter().chain(state.children_of(id))
+    })
 }
 
 /// The segments of a family that readers load.

@@ -119,6 +119,7 @@ fn walk_back(state: &State, selected: &mut BTreeSet<SegmentId>) {
         .collect();
     // Parents of segments that cannot be undone.
     let mut stuck: BTreeSet<&[SegmentId]> = BTreeSet::new();
+    let mut seen = BTreeSet::new();
     while let Some(id) = open.pop() {
         let Some(segment) = state.segment(id).filter(|_| selected.contains(&id)) else {
             continue;
@@ -131,7 +132,8 @@ fn walk_back(state: &State, selected: &mut BTreeSet<SegmentId>) {
         if stuck.contains(parents) {
             continue;
         }
-        let is_useful = state.feature_level() < INDEXED_INPUTS || has_indexed_ancestor(state, id);
+        let is_useful =
+            state.feature_level() < INDEXED_INPUTS || has_indexed_ancestor(state, id, &mut seen);
         if is_useful && let Some(undone) = undo(state, selected, id) {
             stuck.clear();
             selected.retain(|id| !undone.children.contains(id));
@@ -144,15 +146,16 @@ fn walk_back(state: &State, selected: &mut BTreeSet<SegmentId>) {
 }
 
 /// Whether undoing compactions can reach a segment with the current indexes. A new index is built only for live ones.
-fn has_indexed_ancestor(state: &State, segment: SegmentId) -> bool {
-    let mut seen = BTreeSet::new();
+/// `seen` holds the ancestors from which earlier calls reached none.
+fn has_indexed_ancestor(state: &State, segment: SegmentId, seen: &mut BTreeSet<SegmentId>) -> bool {
     let mut open = state.parents_of(segment).to_vec();
     while let Some(id) = open.pop() {
-        let ancestor = state
-            .segment(id)
-            .filter(|it| it.condemned_at.is_zero() && seen.insert(id));
-        match ancestor {
-            Some(ancestor) if state.has_vector_indexes(ancestor) => return true,
+        let ancestor = seen.insert(id).then(|| state.segment(id)).flatten();
+        match ancestor.filter(|it| it.condemned_at.is_zero()) {
+            Some(ancestor) if state.has_vector_indexes(ancestor) => {
+                seen.clear();
+                return true;
+            }
             Some(_) => open.extend(state.parents_of(id)),
             None => {}
         }
@@ -219,12 +222,18 @@ fn undo(state: &State, selected: &BTreeSet<SegmentId>, child: SegmentId) -> Opti
 /// All segments made of one, over any number of generations, by id. A reader that is given a
 /// dropped parent needs their delete logs, too: deletes that came after the compaction went to them.
 pub fn descendants(state: &State, segment: SegmentId) -> BTreeSet<SegmentId> {
-    let mut found = BTreeSet::new();
-    let mut open = state.children_of(segment).to_vec();
+    let children = state.children_of(segment).iter().copied().collect();
+    closure(children, |id| state.children_of(id))
+}
+
+/// These segments, and all that `next` reaches from them in any number of steps.
+pub(super) fn closure<'a, I: IntoIterator<Item = &'a SegmentId>>(
+    mut found: BTreeSet<SegmentId>,
+    next: impl Fn(SegmentId) -> I,
+) -> BTreeSet<SegmentId> {
+    let mut open: Vec<SegmentId> = found.iter().copied().collect();
     while let Some(id) = open.pop() {
-        if found.insert(id) {
-            open.extend(state.children_of(id));
-        }
+        open.extend(next(id).into_iter().filter(|id| found.insert(**id)));
     }
     found
 }

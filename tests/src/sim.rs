@@ -207,7 +207,11 @@ pub fn run(plan: Plan) -> Report {
 pub fn run_liveness(plan: Plan) -> Vec<String> {
     let ended = on_a_thread(plan.seed, move || async move {
         let world = Arc::new(World::new(plan.seed, plan.print));
-        liveness::run(world.clone(), plan.replicas).await;
+        tokio::select! {
+            biased;
+            () = liveness::run(world.clone(), plan.replicas) => {}
+            () = world.until_violated() => {}
+        }
         world.violations()
     });
     ended.unwrap_or_else(|problem| vec![problem])

@@ -101,7 +101,7 @@ impl Membership {
         alarms.unwrap_or_default()
     }
 
-    /// Carries out a request, and returns the member that it concerns. A step that has begun is finished even if the
+    /// Executes a request, and returns the member that it concerns. A step that has begun is finished even if the
     /// caller stops waiting.
     ///
     /// # Errors

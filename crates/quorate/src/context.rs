@@ -482,7 +482,7 @@ fn tell_stale(address: &str, stale: &Staleness) {
     static TOLD: Once = Once::new();
     TOLD.call_once(|| {
         quorate_runtime::stderr::tell!(
-            "warning: the cluster has no leader; showing the local state of {address}, {stale}"
+            "warning: {address} reaches no leader; showing its local state, {stale}"
         )
     });
 }

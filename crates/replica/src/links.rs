@@ -92,7 +92,7 @@ impl GrpcLinks {
     /// # Errors
     /// Why it is not connected.
     pub fn connected(&self, member: MemberId) -> Result<PeerLink, Status> {
-        let unknown = || Status::unavailable(format!("node {member} is not known as a member"));
+        let unknown = || Status::unavailable(format!("replica {member} is not known as a member"));
         self.peer(member).ok_or_else(unknown)?.link()
     }
 

@@ -89,8 +89,7 @@ async fn the_replica_that_is_left_tells_what_it_knows_and_how_old_that_is() {
     let listed: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();
     assert_eq!(listed[0]["id"], segment);
     let warning = String::from_utf8(output.stderr).unwrap();
-    let told =
-        |line: &&str| line.contains("the cluster has no leader") && line.contains("log index");
+    let told = |line: &&str| line.contains("reaches no leader") && line.contains("log index");
     assert_eq!(warning.lines().filter(told).count(), 1, "{warning}");
 
     for back in (0..3).filter(|index| *index != left) {

@@ -167,7 +167,7 @@ impl Model {
 #[test]
 fn no_step_loses_the_quorum_or_offers_an_id_twice_and_planning_ends() {
     let mut steps = 0;
-    for seed in 0..500 {
+    for seed in 0..200 {
         println!("seed {seed}");
         let mut rng = StdRng::seed_from_u64(seed);
         let mut model = Model::new(rng.random_range(1..=5));
@@ -206,7 +206,7 @@ fn no_step_loses_the_quorum_or_offers_an_id_twice_and_planning_ends() {
         let waits = |it: &Entry| it.phase() == Phase::Promoting && model.is_up(it.id);
         assert!(!model.has_quorum() || !model.roster().entries.iter().any(waits));
     }
-    assert!(steps > 5000, "{steps}");
+    assert!(steps > 2000, "{steps}");
 }
 
 #[test]

@@ -150,7 +150,7 @@ fn view_of(args: &Args, folder: &Inspection) -> Result<FolderView, CliError> {
 fn text_of(view: &FolderView) -> String {
     let mut facts = vec![
         ("cluster", view.cluster_id.clone()),
-        ("node", view.node_id.to_string()),
+        ("replica", view.node_id.to_string()),
     ];
     if let Some(log) = &view.log {
         facts.extend([
@@ -168,7 +168,7 @@ fn text_of(view: &FolderView) -> String {
             ("committed", log.committed_index.to_string()),
             (
                 "vote",
-                format!("for node {} in term {}", log.voted_for, log.vote_term),
+                format!("for replica {} in term {}", log.voted_for, log.vote_term),
             ),
         ]);
     }

@@ -291,7 +291,7 @@ impl Keeper {
         Err(match hello.node_id {
             0 => Status::unavailable("this replica is not in a cluster yet"),
             node => Status::permission_denied(format!(
-                "this is node {node} of cluster {}, not node {to} of cluster {cluster_id}",
+                "this is replica {node} of cluster {}, not replica {to} of cluster {cluster_id}",
                 hello.cluster_id
             )),
         })

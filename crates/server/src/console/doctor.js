@@ -25,7 +25,7 @@ const isChecking = milvus =>
 function clusterDoubt({ examined, replicas }) {
   if (examined.error) return why(examined.error);
   if (!isCurrent(examined) || !isCurrent(replicas)) return 'Waiting for a response.';
-  if (link.stale !== null) return 'There is no leader, so the response may be outdated.';
+  if (link.stale !== null) return 'This replica reaches no leader, so the response may be outdated.';
   return examined.value.is_incomplete ? 'A check failed.' : undefined;
 }
 

@@ -103,7 +103,7 @@ function connection() {
         others.map(base => [el('a', { href: base + location.hash }, new URL(base).host), ' ']),
       ]
     : link.stale !== null
-      ? `No leader. Showing data from ${span(Number(link.stale))} ago.`
+      ? `No leader is reachable from this replica. Showing data from ${span(Number(link.stale))} ago.`
       : link.base !== link.home &&
         `Connected to ${new URL(link.base).host} because ${new URL(link.home).host} was unavailable.`;
   return text && el('p', { class: 'connection', key: 'connection' }, text);

@@ -140,7 +140,7 @@ fn check_route(route: Option<&Route>, replica: &Replica) -> Result<(), Status> {
     }
     if route.to != own.node_id.0 {
         return Err(Status::permission_denied(format!(
-            "this is node {}, not {}; was its data directory replaced?",
+            "this is replica {}, not {}; was its data directory replaced?",
             own.node_id, route.to
         )));
     }

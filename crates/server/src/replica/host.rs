@@ -309,7 +309,7 @@ impl Host {
                 Some(own) if own.cluster_id == *cluster_id && own.node_id == node_id => {}
                 Some(own) => {
                     return Err(Status::failed_precondition(format!(
-                        "this replica is node {} of cluster {} and cannot join another",
+                        "this is replica {} of cluster {} and cannot join another",
                         own.node_id, own.cluster_id
                     )));
                 }

@@ -379,7 +379,7 @@ pub(super) async fn run(
     };
     let mut facts = vec![
         ("cluster", view.cluster_id.clone()),
-        ("node", format!("{} of {}", view.node_id, view.members)),
+        ("replica", format!("{} of {}", view.node_id, view.members)),
         ("directory", view.data_dir.clone()),
         ("from cluster", view.snapshot_cluster_id.clone()),
     ];

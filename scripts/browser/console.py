@@ -193,7 +193,7 @@ def fail_over(browser, replicas, args):
     os.kill(replicas.pop(leader), signal.SIGKILL)
     page.until_text("is not responding")
     page.until_text(f"because {leader} was unavailable")
-    page.until_text("If one more replica fails, writes stop.")
+    page.until_text("One more replica failure can stop writes.")
     page.until("the time line shows who is away", "document.querySelector('.lanes .away') !== null")
     if args.pictures:
         page.picture(f"{args.pictures}/failover-light-wide.png")

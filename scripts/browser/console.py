@@ -78,9 +78,11 @@ def check_growth(page):
     page.command("Performance.enable")
     draw = f"for (let i = 0; i < {DRAWS}; i++) dispatchEvent(new HashChangeEvent('hashchange'))"
     page.evaluate(draw)
-    before = nodes()
+    # A refresh between the garbage collection and the count adds nodes that the page does not keep.
+    before = min(nodes() for _ in range(3))
     page.evaluate(draw)
-    expect(nodes() < before + NODES_MAX, f"the page grows: {before} nodes, then {nodes()}")
+    after = min(nodes() for _ in range(3))
+    expect(after < before + NODES_MAX, f"the page grows: {before} nodes, then {after}")
 
 
 def do(page: Page, button: str, verb: str, typed: str | None = None, within: str = "main", menu: bool = True) -> None:

@@ -193,7 +193,10 @@ def partition(page: Page, cluster: Cluster) -> None:
                    "!window.isOld && document.querySelectorAll('[aria-label=Links] td:nth-child(2) .bad').length === 2")
         until_verdict(page, "Degraded")
         until_tile(page, "Replicas", "2 of 3")
-        expect_absent(page, "recover", "Not serving", "Restart")
+        expect_absent(page, "recover", "Not serving")
+        # Earlier scenarios leave lost data nodes behind, which do need a restart.
+        advice = [line for line in page.text().splitlines() if "Restart" in line and not line.startswith("data node")]
+        expect(not advice, f"the page advises restarting a replica: {advice}")
     cluster.kill("replica-1")
     cluster.start_replica(1)
     until_tile(page, "Replicas", "3 of 3")

@@ -224,11 +224,11 @@ alike() {
         -e 's/127\.[0-9]+\.[0-9]+\.[0-9]+:[0-9]+/ADDRESS/g' \
         -e 's/"(cluster_id|member_id|raft_term)":[0-9]+/"\1":N/g' \
         -e 's/"(ClusterID|MemberID|RaftTerm)" : [0-9]+/"\1" : N/' \
-        -e 's/\b[0-9a-f]{10,16}\b/ID/g' \
+        -e 's/^ADDRESS, [0-9]+$/ADDRESS, HASH/' -e 's/\b[0-9a-f]{10,16}\b/ID/g' \
         -e 's/took = [^ ]+/took = TIME/' -e 's/remaining\([0-9]+s\)/remaining(TIME)/' \
         -e 's/^ADDRESS, [0-9]+, /ADDRESS, ID, /' -e 's/^[0-9]+, started/ID, started/' -e 's#https://ADDRESS#http://ADDRESS#' \
         -e 's/^(ADDRESS, ID), [0-9.]+, [^,]+, (true|false), (true|false), [0-9]+, [0-9]+, [0-9]+,/\1, RELEASE, SIZE, \2, \3, N, N, N,/' \
-        -e 's/^ADDRESS, [0-9]+$/ADDRESS, HASH/' -e 's/^ID, started, [^,]+/ID, started, NAME/'
+        -e 's/^ID, started, [^,]+/ID, started, NAME/'
 }
 
 members() {

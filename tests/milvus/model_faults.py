@@ -4,10 +4,19 @@ import random
 import threading
 from contextlib import contextmanager
 
+from pymilvus import BulkInsertState, utility
+
+from model_client import TIMEOUT
 from stored import Metadata
 
 OF_STANDALONE = [["kill_leader", "kill_leader", "kill_milvus"]]
 OF_CLUSTER = [["kill_leader", "kill_leader", "kill_milvus", "kill_data_node", "kill_data_node"], ["scale_in"]]
+
+
+def check_imports_dispatched():
+    for task in utility.list_bulk_insert_tasks(timeout=TIMEOUT):
+        if task.state == BulkInsertState.ImportPending:
+            raise RuntimeError(f"bulk insert {task.task_id} is pending")
 
 
 class Faults:
@@ -45,8 +54,11 @@ class Faults:
         # Milvus's own DataCoord stops serving permanently if an etcd election interrupts the move of a channel.
         if self.run.is_control:
             return
-        leader = self.store.leader()
-        leader.kill()
+        # RootCoord loses track of a bulk insert if the etcd write that records its dispatch fails.
+        with self.run.importing:
+            self.run.retry(check_imports_dispatched)
+            leader = self.store.leader()
+            leader.kill()
         self.store.leader()
         leader.start()
         self.store.until_writable()

@@ -361,10 +361,13 @@ impl Verdict {
         (self.is_serving && left >= needed, reason)
     }
 
+    fn is_reached(&self, id: u64) -> bool {
+        self.members().any(|it| it.reaches(id) == Some(true))
+    }
+
     /// The pairs of running members of which the first cannot connect to the second.
     pub fn broken_links(&self) -> BTreeSet<(u64, u64)> {
-        let is_reached = |id| self.members().any(|it| it.reaches(id) == Some(true));
-        let runs = |it: &&ReplicaVerdict| it.status().is_some() || is_reached(it.id());
+        let runs = |it: &&ReplicaVerdict| it.status().is_some() || self.is_reached(it.id());
         let running = self.members().filter(runs);
         let links = running.flat_map(|to| self.members().map(move |from| (from, to.id())));
         let broken = links.filter(|(from, to)| from.reaches(*to) == Some(false));

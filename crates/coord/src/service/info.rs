@@ -277,15 +277,8 @@ fn to_channel(state: &State, collection: CollectionId, view: &ChannelView) -> Vc
 
 /// All segments that compactions have made from a segment and that still exist, each once.
 fn descendants(state: &State, id: SegmentId) -> Vec<&Segment> {
-    let mut seen = BTreeSet::new();
-    let mut next = vec![id];
-    while let Some(id) = next.pop() {
-        let children = state.children_of(id).iter().copied();
-        next.extend(children.filter(|child| seen.insert(*child)));
-    }
-    seen.into_iter()
-        .filter_map(|id| state.segment(id))
-        .collect()
+    let ids = recovery::descendants(state, id).into_iter();
+    ids.filter_map(|id| state.segment(id)).collect()
 }
 
 /// Leaves each log once: children of one compaction may share a delete log.

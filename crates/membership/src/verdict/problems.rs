@@ -46,12 +46,11 @@ impl Verdict {
     fn problem(&self, replica: &ReplicaVerdict) -> Option<(Kind, String)> {
         let (id, serves) = (replica.id(), self.leader.is_some());
         let remove = format!("run `quorate member remove {id}`");
-        let is_reached = self.members().any(|it| it.reaches(id) == Some(true));
         let text = match &replica.report.status {
             _ if replica.phase == Some(Phase::Announced) => {
                 format!("was added, but has not started: start it, or {remove}")
             }
-            Err(error) if serves && !is_reached && replica.phase.is_some() => {
+            Err(error) if serves && !self.is_reached(id) && replica.phase.is_some() => {
                 format!("is not responding: {error}. Check its host, its log and the network")
             }
             Err(error) => format!("is not responding: {error}"),

@@ -2,6 +2,7 @@
 
 mod appends;
 mod election;
+mod fork;
 mod heartbeats;
 mod member_calls;
 mod members;
@@ -59,6 +60,7 @@ pub struct Consensus {
     read_only: Arc<ArcSwapOption<String>>,
     /// Snapshots that are being received.
     incoming: Incoming,
+    fork: Arc<tokio::sync::SetOnce<String>>,
 }
 
 /// An applied entry.

@@ -2,6 +2,7 @@
 
 mod addresses;
 mod connection;
+mod recognition;
 mod repeated_log;
 mod resolver;
 mod round_trips;
@@ -9,6 +10,7 @@ mod round_trips;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -28,6 +30,7 @@ use tonic::{Code, Status};
 
 use crate::transport::{CallKind, Contact, LinkError, MemberLink, MemberLinks};
 use addresses::PeerAddresses;
+use recognition::OwnProcess;
 
 pub use connection::{PeerConnection, PeerProblem};
 pub use repeated_log::RepeatedLog;
@@ -41,6 +44,10 @@ pub struct LinkSettings {
     pub cluster_id: String,
     /// This member.
     pub own: MemberId,
+    /// A random number other than 0, by which peers tell this process from others with its member ID.
+    pub process_id: u64,
+    /// The peer address that this process advertises, if it knows one.
+    pub address: Option<String>,
     /// TLS and timeouts.
     pub options: ChannelOptions,
     /// Runs the connections for Raft.
@@ -57,6 +64,7 @@ pub struct GrpcLinks(Arc<Shared>);
 
 struct Shared {
     settings: Arc<LinkSettings>,
+    process: Arc<OwnProcess>,
     changed: watch::Sender<()>,
     peers: Mutex<Peers>,
 }
@@ -71,10 +79,16 @@ impl GrpcLinks {
     /// No connections yet; see [`set_members`](MemberLinks::set_members).
     pub fn new(settings: LinkSettings) -> Self {
         Self(Arc::new(Shared {
+            process: Arc::new(OwnProcess::new(settings.process_id)),
             settings: Arc::new(settings),
             changed: watch::Sender::new(()),
             peers: Mutex::default(),
         }))
+    }
+
+    /// See [`LinkSettings::process_id`].
+    pub fn process_id(&self) -> u64 {
+        self.0.process.id
     }
 
     /// The connection to a member, if it is one.
@@ -124,14 +138,23 @@ impl GrpcLinks {
             return known.clone();
         }
         let Shared {
-            settings, changed, ..
+            settings,
+            process,
+            changed,
+            ..
         } = &*self.0;
         let route = Route {
             cluster_id: settings.cluster_id.clone(),
             from: settings.own.0,
             to: member.0,
         };
-        let peer = PeerConnection::open(route, address, settings.clone(), changed.clone());
+        let peer = PeerConnection::open(
+            route,
+            address,
+            settings.clone(),
+            process.clone(),
+            changed.clone(),
+        );
         let peer = Arc::new(peer);
         peers.connections.insert(member, peer.clone());
         peer
@@ -154,14 +177,28 @@ impl MemberLinks for GrpcLinks {
     }
 
     fn set_members(&self, members: &[(MemberId, Member)]) {
+        let LinkSettings { own, address, .. } = &*self.0.settings;
+        let listed = members
+            .iter()
+            .find(|(id, _)| id == own)
+            .zip(address.as_ref());
+        let is_displaced = listed.is_some_and(|((_, it), address)| it.peer_addr != *address);
+        self.0
+            .process
+            .is_displaced
+            .store(is_displaced, Ordering::Relaxed);
         let mut peers = self.0.peers.lock();
-        let others = members.iter().filter(|(id, _)| *id != self.0.settings.own);
+        let others = members.iter().filter(|(id, _)| id != own);
         let listed = others.map(|(id, member)| (*id, member.peer_addr.clone()));
         let addresses = peers.addresses.set_listed(listed.collect());
         peers.connections.retain(|id, _| addresses.contains_key(id));
         for (id, address) in addresses {
             self.connect(&mut peers, id, address);
         }
+    }
+
+    fn is_displaced(&self) -> bool {
+        self.0.process.is_displaced.load(Ordering::Relaxed)
     }
 
     fn contact(&self, member: MemberId) -> Contact {
@@ -211,7 +248,8 @@ impl GrpcLink {
     }
 
     async fn send_heartbeat(&self, body: Bytes, timeout: Duration) -> Result<Bytes, LinkError> {
-        let idle = self.idle.lock().pop();
+        let is_duplicate = self.last.lock().is_duplicate();
+        let idle = self.idle.lock().pop().filter(|_| !is_duplicate);
         // If the stream has ended, `responses` has the reason.
         let mut stream = match idle {
             Some(stream) => {
@@ -273,6 +311,11 @@ impl MemberLink for GrpcLink {
         timeout: Duration,
     ) -> Result<BoxStream<'static, Result<Bytes, LinkError>>, LinkError> {
         let peer = self.peer(timeout).await?;
+        // An open stream outlives its link.
+        let connection = self.last.lock().clone();
+        let bodies = bodies
+            .take_while(move |_| std::future::ready(!connection.is_duplicate()))
+            .boxed();
         let responses = peer.append_stream(bodies, timeout).await.map_err(failed)?;
         Ok(responses.map(|response| response.map_err(failed)).boxed())
     }

@@ -147,6 +147,11 @@ pub trait MemberLinks: Send + Sync + 'static {
     /// Stays connected to exactly these members from now on.
     fn set_members(&self, _members: &[(MemberId, Member)]) {}
 
+    /// Whether this process advertises another peer address than those members have for it.
+    fn is_displaced(&self) -> bool {
+        false
+    }
+
     /// The state of the connection to a member.
     fn contact(&self, member: MemberId) -> Contact;
 

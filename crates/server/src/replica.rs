@@ -2,12 +2,12 @@
 
 mod activity;
 pub(crate) mod disk;
+pub(crate) mod divergence;
 pub(crate) mod etcd_guard;
 pub(crate) mod etcd_ids;
 pub(crate) mod health;
 pub(crate) mod host;
 pub(crate) mod leader_requests;
-pub(crate) mod lost_entries;
 pub(crate) mod markers;
 mod peers;
 pub(crate) mod reads;
@@ -16,7 +16,6 @@ mod removed_files;
 pub(crate) mod resolved_peers;
 pub(crate) mod subsystems;
 
-use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -48,7 +47,6 @@ use crate::config::tls::PortSecurity;
 use crate::process::threads::Handles;
 use etcd_ids::DerivedIds;
 use health::ReplicaHealth;
-use lost_entries::find_lost_entries;
 use reads::ReadQueue;
 use subsystems::Subsystems;
 
@@ -80,6 +78,8 @@ pub(super) struct Replica {
     identity: DataDirIdentity,
     /// Whether the cluster had been formed when this replica started.
     was_formed: bool,
+    /// Whether another member was serving as the leader then.
+    found_leader: bool,
     derived_ids: DerivedIds,
     own_etcd_id: u64,
     subsystems: Subsystems,
@@ -133,6 +133,8 @@ impl Replica {
         let links = GrpcLinks::new(LinkSettings {
             cluster_id: identity.cluster_id.clone(),
             own: identity.node_id,
+            process_id: rand::random::<u64>().max(1),
+            address: config.known_peer_addr(),
             options: security.peers.clone(),
             raft: threads.raft.clone(),
             requests: threads.requests.clone(),
@@ -143,8 +145,14 @@ impl Replica {
         let members = applied.membership().nodes();
         let members: Vec<_> = members.map(|(id, member)| (*id, member.clone())).collect();
         links.set_members(&members);
-        if let Some(reason) = find_lost_entries(data_dir.path(), &links, &monitor).await {
-            markers::OUT_OF_SERVICE.write_reason(data_dir, &reason);
+        let reports = divergence::first_reports(&links).await;
+        let found_leader = reports
+            .iter()
+            .any(|report| report.leading && !report.leaderless);
+        let replaced = divergence::replaced(data_dir, &links).filter(|_| !found_leader);
+        let diverged = replaced.or_else(|| divergence::lost_entries(data_dir, &reports, &monitor));
+        if let Some(reason) = diverged {
+            markers::DIVERGED.write_reason(data_dir, &reason);
             return Err(ServerError::OutOfService(reason));
         }
         let network = MemberNetwork::new(Arc::new(links.clone()))
@@ -202,6 +210,7 @@ impl Replica {
         Ok(Self {
             identity,
             was_formed,
+            found_leader,
             derived_ids,
             own_etcd_id,
             subsystems,
@@ -343,11 +352,7 @@ impl Replica {
     pub(super) fn address_mismatch(&self, config: &Config) -> Option<String> {
         let node = self.identity.node_id;
         let listed = self.listed_address()?;
-        // A wildcard is not an address. Some deployers of etcd pass the advertised URL only at the first start.
-        let is_wildcard = |address: SocketAddr| address.ip().is_unspecified();
-        let is_known = !config.peer_addr().parse().is_ok_and(is_wildcard)
-            && (!config.advertise_peer.is_empty() || !is_wildcard(config.listen_peer));
-        (is_known && config.peer_addr() != listed.peer_addr).then(|| {
+        (config.known_peer_addr()? != listed.peer_addr).then(|| {
             let client = Some(config.attributes().client_address).filter(|it| !it.is_empty());
             let known = format!("{}={}", listed.peer_addr, listed.client_addr);
             let own = format!("{}={}", config.peer_addr(), client.unwrap_or(listed.client_addr));

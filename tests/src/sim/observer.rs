@@ -71,6 +71,9 @@ pub(super) async fn watch(cluster: Arc<Cluster>, stop: CancellationToken) {
                     world.violation(format!("r{id} disagrees at applied index {}", log_id.index));
                 }
             }
+            if let Some(conflict) = consensus.fork() {
+                world.violation(format!("r{id} has forked: {conflict}"));
+            }
             if let Some(fatal) = consensus.failure() {
                 world.violation(format!("r{id} stopped by itself: {fatal}"));
             }

@@ -79,7 +79,7 @@ pub(crate) async fn run(
         ("old files", view.old_files.clone()),
     ]);
     let mut steps = vec![
-        "Make sure that the other old members never start with their data: together they would be a second cluster."
+        "Make sure that the other old members never start with their data: they stop only if they reach this replica."
             .to_owned(),
         "Start this replica as before. It is now the only member.".to_owned(),
         "Start the other replicas with empty directories, and add each with `quorate member add`.".to_owned(),

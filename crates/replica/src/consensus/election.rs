@@ -158,6 +158,13 @@ impl Consensus {
         }
     }
 
+    /// The highest term that this replica has seen, even if it is not synced yet.
+    pub(super) fn newest_term(&self) -> u64 {
+        let synced = self.raft.server_metrics().borrow_watched().vote;
+        let seen = self.election.state.lock().vote;
+        synced.leader_id.term().max(seen.leader_id.term())
+    }
+
     /// The voters: one set, or two in a joint group.
     fn voter_sets(&self) -> Vec<BTreeSet<MemberId>> {
         let metrics = self.raft.server_metrics();

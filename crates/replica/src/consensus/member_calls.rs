@@ -103,6 +103,14 @@ impl Consensus {
         requests: impl Stream<Item = AppendRequest> + Send + 'static,
     ) -> BoxStream<'static, Result<Bytes, RaftCallError>> {
         let requests = requests.map(|AppendRequest(request)| request);
+        let own = self.clone();
+        let requests = requests.take_while(move |request| {
+            let entries = request.entries.iter().map(|entry| entry.log_id);
+            let named = entries
+                .chain(request.prev_log_id)
+                .chain(request.leader_commit);
+            std::future::ready(own.shares_history(&request.vote, named))
+        });
         let answers = self.respond_to_appends(requests);
         let encoded = answers.map(|answer| {
             let answer = answer.map_err(stopped)?;
@@ -119,7 +127,7 @@ impl Consensus {
     /// Begins to receive a snapshot, or resumes a transfer that broke off.
     ///
     /// # Errors
-    /// `Malformed`.
+    /// `Malformed`, or `Unavailable` after a [`fork`](Self::fork).
     pub fn take_snapshot(
         &self,
         vote: &[u8],
@@ -127,6 +135,9 @@ impl Consensus {
     ) -> Result<IncomingSnapshot<'_>, RaftCallError> {
         let vote = codec::decode_vote(vote).map_err(malformed)?;
         let meta = codec::decode_snapshot_meta(meta).map_err(malformed)?;
+        if !self.shares_history(&vote, meta.last_log_id) {
+            return Err(stopped("this replica has diverged from the leader"));
+        }
         Ok(IncomingSnapshot {
             consensus: self,
             receiving: self.incoming.receive(&meta, || self.store.stage_snapshot()),

@@ -102,6 +102,7 @@ impl Consensus {
             resigned: Arc::default(),
             read_only: Arc::default(),
             incoming: Incoming::default(),
+            fork: Arc::default(),
         };
         let own = consensus.clone();
         tokio::spawn(async move { run_restarting("heartbeats", || own.send_heartbeats()).await });

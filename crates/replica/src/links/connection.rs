@@ -1,8 +1,8 @@
 //! Keeps one member connected in the background, so that no vote, heartbeat or forwarded request waits for DNS or a
 //! handshake.
 //!
-//! A connection counts only after the expected member has responded on it. When it closes, the address that worked is
-//! tried again at once, while the name is looked up in parallel.
+//! A connection counts only after the expected member has responded on it, and has recognized this process. When it
+//! closes, the address that worked is tried again at once, while the name is looked up in parallel.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -15,7 +15,7 @@ use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use quorate_planted::planted;
 use quorate_rpc::peer::Route;
-use quorate_rpc::proto::quorate::peer::HelloResponse;
+use quorate_rpc::proto::quorate::peer::{HelloResponse, PeerProcess};
 use quorate_rpc::{Dialer, PeerLink};
 use quorate_runtime::tasks::run_restarting;
 use tokio::sync::watch;
@@ -23,6 +23,7 @@ use tokio::task::AbortHandle;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tonic::{Code, Status};
 
+use super::recognition::{OwnProcess, SETTLED, Unrecognized};
 use super::resolver::{Resolution, resolve};
 use super::round_trips::RoundTrips;
 use super::{LinkSettings, RepeatedLog};
@@ -42,6 +43,8 @@ const RETRY_REJECTED: Duration = Duration::from_secs(1);
 const RETRY_HANGING: Duration = Duration::from_millis(500);
 /// Time between two measurements of the round trip.
 const PING_INTERVAL: Duration = Duration::from_millis(500);
+/// A connected member counts as running for this long after each response.
+const RUNNING_FOR: Duration = Duration::from_secs(2);
 /// Time between two checks of the stream for forwarded requests.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -79,6 +82,29 @@ struct State {
     request_problem: Option<PeerProblem>,
     refused_at: Option<Instant>,
     round_trips: RoundTrips,
+    /// When the member last responded on the connection that is open now.
+    responded_at: Option<Instant>,
+    /// The last connection, if the member did not recognize this process on it.
+    unrecognized: Option<(PeerLink, Unrecognized)>,
+    /// The cluster that has replaced this one, and has the member's address.
+    successor: Option<String>,
+}
+
+/// Where an IP address of the member comes from.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Source {
+    /// The member's address resolves to it.
+    Resolved,
+    /// This process was connected to it.
+    Worked,
+    /// The data directory, while DNS is down.
+    Remembered,
+}
+
+/// Why an attempt gave no link.
+enum Failure {
+    Absent(Status),
+    Unrecognized(Unrecognized),
 }
 
 /// The connections to one member. They close when this is dropped.
@@ -98,6 +124,7 @@ impl PeerConnection {
         route: Route,
         address: String,
         settings: Arc<LinkSettings>,
+        process: Arc<OwnProcess>,
         changed: watch::Sender<()>,
     ) -> Self {
         let runtime = settings.raft.clone();
@@ -105,6 +132,7 @@ impl PeerConnection {
             route,
             address,
             settings,
+            process,
             changed,
             state: watch::Sender::default(),
             log: RepeatedLog::default(),
@@ -151,6 +179,39 @@ impl PeerConnection {
         self.link()
     }
 
+    /// Like [`first_link`](Self::first_link), but the member need not have recognized this process, whose peer port may
+    /// still be closed. Only for requests that change nothing.
+    pub async fn first_contact(&self, limit: Duration) -> Option<PeerLink> {
+        let _ = self.first_link(limit).await;
+        let state = self.keeper.state.borrow();
+        let unrecognized = state.unrecognized.as_ref().map(|(link, _)| link);
+        state.link.as_ref().or(unrecognized).cloned()
+    }
+
+    /// Whether the member is connected to another process with this one's member ID.
+    pub(super) fn is_duplicate(&self) -> bool {
+        matches!(
+            self.keeper.state.borrow().unrecognized,
+            Some((_, Unrecognized::Duplicate))
+        )
+    }
+
+    /// The process that last responded at the member's address.
+    pub fn process(&self) -> PeerProcess {
+        let state = self.keeper.state.borrow();
+        PeerProcess {
+            process_id: state.hello.as_ref().map_or(0, |hello| hello.process_id),
+            is_running: state
+                .responded_at
+                .is_some_and(|at| at.elapsed() < RUNNING_FOR),
+        }
+    }
+
+    /// The ID of the cluster at the member's address, if it was recovered or restored from this one.
+    pub fn successor(&self) -> Option<String> {
+        self.keeper.state.borrow().successor.clone()
+    }
+
     /// Why requests cannot be sent to the member, if they cannot.
     pub fn problem(&self) -> Option<PeerProblem> {
         let state = self.keeper.state.borrow();
@@ -184,6 +245,7 @@ struct Keeper {
     route: Route,
     address: String,
     settings: Arc<LinkSettings>,
+    process: Arc<OwnProcess>,
     changed: watch::Sender<()>,
     state: watch::Sender<State>,
     log: RepeatedLog,
@@ -209,6 +271,7 @@ impl Keeper {
                 () = self.measure(&link) => {}
                 never = self.keep_warm(&link) => match never {},
             }
+            self.state.send_modify(|state| state.responded_at = None);
             // A link that is reset as soon as it opens must not make this loop spin.
             sleep_until(connected_at + RETRY_MIN * 4).await;
         }
@@ -223,19 +286,34 @@ impl Keeper {
         let mut due: BTreeMap<SocketAddr, Instant> =
             worked.map(|at| (at, since)).into_iter().collect();
         let mut attempts = FuturesUnordered::new();
+        let mut unrecognized_since = None;
         loop {
             let now = Instant::now();
             for (&socket, next) in due.iter_mut().filter(|(_, next)| **next <= now) {
                 *next = now + RETRY_HANGING;
-                attempts.push(async move { (socket, now, self.attempt(dialer, socket).await) });
+                let source = match &*resolution.borrow() {
+                    found if found.problem.is_none() && found.sockets.contains(&socket) => {
+                        Source::Resolved
+                    }
+                    _ if worked == Some(socket) => Source::Worked,
+                    _ => Source::Remembered,
+                };
+                let attempt = self.attempt(dialer, socket, source);
+                attempts.push(async move { (socket, now, attempt.await) });
             }
             let next = due.values().min().copied();
             tokio::select! {
                 biased;
                 Some((socket, started, outcome)) = attempts.next() => {
+                    let is_refused = matches!(outcome, Err(Failure::Absent(_))) && started.elapsed() < REFUSED_WITHIN;
                     let mut problem = match outcome {
                         Ok((link, hello)) => return self.succeed(socket, link, hello),
-                        Err(status) => PeerProblem::of(&status),
+                        Err(Failure::Absent(status)) => PeerProblem::of(&status),
+                        // The member may need a moment to connect to this process.
+                        Err(Failure::Unrecognized(why)) => PeerProblem {
+                            text: why.to_string(),
+                            is_rejection: unrecognized_since.get_or_insert(started).elapsed() >= SETTLED,
+                        },
                     };
                     if let Some(next) = due.get_mut(&socket) {
                         *next = Instant::now() + match problem.is_rejection {
@@ -248,8 +326,7 @@ impl Keeper {
                     }
                     // Another address of the same name says nothing about the process that was connected.
                     if worked.is_none_or(|worked| worked == socket) {
-                        let refused_at = (started.elapsed() < REFUSED_WITHIN).then_some(started);
-                        self.state.send_modify(|state| state.refused_at = refused_at);
+                        self.state.send_modify(|state| state.refused_at = is_refused.then_some(started));
                     }
                     self.fail(problem);
                 }
@@ -273,10 +350,33 @@ impl Keeper {
         &self,
         dialer: &Dialer,
         socket: SocketAddr,
-    ) -> Result<(PeerLink, HelloResponse), Status> {
+        source: Source,
+    ) -> Result<(PeerLink, HelloResponse), Failure> {
         let dialer = dialer.clone().at(socket);
         let link = PeerLink::new(self.route.clone(), &dialer, &self.settings.requests);
-        let hello = self.verified(link.hello(CONNECT_TIMEOUT).await?)?;
+        let hello = link.hello(CONNECT_TIMEOUT).await;
+        // A restored copy may have been given an IP address that the member had before.
+        if source == Source::Resolved {
+            let successor = hello
+                .as_ref()
+                .ok()
+                .filter(|it| it.successor_at == self.address);
+            let successor = successor.map(|it| it.cluster_id.clone());
+            self.state.send_modify(|state| state.successor = successor);
+        }
+        let hello = hello
+            .and_then(|hello| self.verified(hello))
+            .map_err(Failure::Absent)?;
+        if let Err(why) = self
+            .process
+            .check(hello.caller, source == Source::Remembered)
+        {
+            // The member may be waiting for this side to recognize it, too.
+            self.state.send_modify(|state| {
+                (state.hello, state.unrecognized) = (Some(Arc::new(hello)), Some((link, why)));
+            });
+            return Err(Failure::Unrecognized(why));
+        }
         Ok((link, hello))
     }
 
@@ -290,6 +390,10 @@ impl Keeper {
         }
         Err(match hello.node_id {
             0 => Status::unavailable("this replica is not in a cluster yet"),
+            _ if !hello.successor_at.is_empty() => Status::permission_denied(format!(
+                "this is cluster {}, not {cluster_id}, from which it was recovered or restored; stop one of the two",
+                hello.cluster_id
+            )),
             node => Status::permission_denied(format!(
                 "this is replica {node} of cluster {}, not replica {to} of cluster {cluster_id}",
                 hello.cluster_id
@@ -304,6 +408,8 @@ impl Keeper {
             }
             (state.link, state.socket) = (Some(link.clone()), Some(socket));
             (state.refused_at, state.request_problem) = (None, None);
+            (state.unrecognized, state.successor) = (None, None);
+            state.responded_at = Some(Instant::now());
             state.hello = Some(Arc::new(hello));
         });
         self.changed.send_replace(());
@@ -341,7 +447,7 @@ impl Keeper {
         }
     }
 
-    /// Measures the round trip until the member fails to respond.
+    /// Measures the round trip until the member fails to respond, or finds another process in this one's place.
     async fn measure(&self, link: &PeerLink) {
         let member = || [format!("{:x}", self.route.to)];
         let round_trips = PEER_ROUND_TRIP_SECONDS.with(member());
@@ -352,9 +458,13 @@ impl Keeper {
             let Ok(hello) = hello.and_then(|hello| self.verified(hello)) else {
                 return;
             };
+            if self.process.check(hello.caller, false) == Err(Unrecognized::Duplicate) {
+                return;
+            }
             round_trips.record(sent.elapsed().as_secs_f64());
             self.state.send_modify(|state| {
                 state.round_trips.add(sent.elapsed());
+                state.responded_at = Some(Instant::now());
                 state.hello = Some(Arc::new(hello));
             });
             if self.state.borrow().round_trips.is_complete() {

@@ -104,6 +104,15 @@ impl Config {
         advertised(&self.advertise_peer, self.listen_peer)
     }
 
+    /// [`peer_addr`](Self::peer_addr), unless the settings have only a wildcard. Some deployers of etcd pass the
+    /// advertised URL only at the first start.
+    pub(crate) fn known_peer_addr(&self) -> Option<String> {
+        let is_wildcard = |address: SocketAddr| address.ip().is_unspecified();
+        let is_known = !self.peer_addr().parse().is_ok_and(is_wildcard)
+            && (!self.advertise_peer.is_empty() || !is_wildcard(self.listen_peer));
+        is_known.then(|| self.peer_addr())
+    }
+
     /// The address of the etcd API on the advertised client host; `None` if that port is disabled.
     pub fn etcd_addr(&self) -> Option<String> {
         let first = self.etcd_urls().into_iter().next()?;

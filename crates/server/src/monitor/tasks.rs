@@ -15,7 +15,7 @@ use super::{
 };
 use crate::membership::{existing_backup, moves};
 use crate::replica::host::Host;
-use crate::replica::{Replica, lost_entries, resolved_peers};
+use crate::replica::{Replica, divergence, resolved_peers};
 
 /// Samples the sizes of key prefixes in the background runtime, because it reads every key.
 async fn sample_key_usage(host: &Host, replica: &Replica) -> Infallible {
@@ -67,7 +67,7 @@ pub(crate) async fn run(monitor: &Arc<Monitor>) -> String {
         it = run_restarting("history", || sampler::watch(monitor, replica)) => never(it),
         it = run_restarting("settings-compare", || settings::watch(host, replica)) => never(it),
         it = run_restarting("key-usage", || sample_key_usage(host, replica)) => never(it),
-        reason = run_restarting("promises", || lost_entries::wait_lost_entries(host, replica)) => reason,
+        reason = run_restarting("promises", || divergence::wait(host, replica)) => reason,
         reason = run_restarting("state-compare", || data::wait_diverged(host, replica)) => reason,
         reason = run_restarting("data-verify", || data::wait_corrupt(host, replica)) => reason,
     }

@@ -114,6 +114,22 @@ impl PeerService {
             .map_err(|error| Status::internal(error.to_string()))
     }
 
+    /// This member's peer address, if its cluster has replaced the sender's.
+    async fn successor_at(&self, route: &Route) -> Option<String> {
+        let (replica, sender) = (self.host.replica()?.clone(), route.cluster_id.clone());
+        let checking = self.off_raft(async move {
+            let own = replica.listed_address()?;
+            let state = replica.node().state();
+            let descends = state
+                .backup()
+                .ancestors
+                .iter()
+                .any(|it| it.cluster_id == sender);
+            (descends && !state.is_drill()).then_some(own.peer_addr)
+        });
+        checking.await.ok()?
+    }
+
     /// Returns the replica if the request's route names this cluster and node.
     fn addressee(&self, route: Option<&Route>) -> Result<&Arc<Replica>, Status> {
         let replica = self.host.replica().ok_or_else(|| {
@@ -287,8 +303,12 @@ impl Peer for PeerService {
         &self,
         request: Request<HelloRequest>,
     ) -> Result<Response<HelloResponse>, Status> {
+        let (mut successor_at, mut caller) = (None, None);
         if let Some(route) = &request.get_ref().route {
-            self.addressee(Some(route))?;
+            match self.addressee(Some(route)) {
+                Ok(replica) => caller = replica.links().peer(MemberId(route.from)),
+                Err(error) => successor_at = Some(self.successor_at(route).await.ok_or(error)?),
+            }
         }
         let identity = self.host.identity();
         let formed = self.host.is_formed();
@@ -313,6 +333,9 @@ impl Peer for PeerService {
                 false => String::new(),
             },
             removed_from: self.host.removed_from().unwrap_or_default(),
+            process_id: self.host.replica().map_or(0, |it| it.links().process_id()),
+            caller: caller.map(|it| it.process()),
+            successor_at: successor_at.unwrap_or_default(),
         }))
     }
 

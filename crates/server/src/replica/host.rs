@@ -68,6 +68,7 @@ impl Host {
         } else {
             markers::REMOVED.refuse(&data_dir)?;
             markers::OUT_OF_SERVICE.refuse(&data_dir)?;
+            markers::DIVERGED.refuse(&data_dir)?;
         }
         Ok(Arc::new(Self {
             config,

@@ -23,6 +23,11 @@ pub(crate) const OUT_OF_SERVICE: Marker = Marker {
     file: "OUT_OF_SERVICE",
     error: ServerError::OutOfService,
 };
+/// This member's data is intact, but its cluster has continued without it. A new cluster can be recovered from it.
+pub(crate) const DIVERGED: Marker = Marker {
+    file: "DIVERGED",
+    error: ServerError::OutOfService,
+};
 
 impl Marker {
     /// Creates the marker file. A failure is only logged.

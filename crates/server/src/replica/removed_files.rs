@@ -15,13 +15,14 @@ const ASIDE: &str = "removed-member";
 /// Holds them while they are being moved.
 const MOVING: &str = "removed-member.tmp";
 /// In the order of moving: a log without an identity counts as corrupt, and etcd's files would be taken over again.
-const FILES: [&str; 8] = [
+const FILES: [&str; 9] = [
     MEMBER,
     "log",
     "state",
     "snapshots",
     "witness",
     "OUT_OF_SERVICE",
+    "DIVERGED",
     "identity.json",
     "REMOVED",
 ];

@@ -21,7 +21,7 @@ const OLD_PREFIX: &str = "before-recovery-";
 const OLD_NAME: &str = "OLD_NAME";
 const LOCK: &str = "LOCK";
 /// A member's files, besides the lock. Other files in the directory, such as settings and certificates, stay.
-pub(in crate::membership) const MEMBER: [&str; 10] = [
+pub(in crate::membership) const MEMBER: [&str; 11] = [
     "identity.json",
     "witness",
     "log",
@@ -31,6 +31,7 @@ pub(in crate::membership) const MEMBER: [&str; 10] = [
     "reserve",
     "REMOVED",
     "OUT_OF_SERVICE",
+    "DIVERGED",
     "verify",
 ];
 

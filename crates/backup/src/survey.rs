@@ -95,6 +95,9 @@ impl Backup {
 
     /// Opens the configured target with these keys.
     pub(crate) async fn open_target(&self, keys: Encryption) -> Result<Target, BackupError> {
+        if let Some(reason) = self.node.consensus().possible_copy() {
+            return Err(BackupError::Mismatch(reason.to_owned()));
+        }
         // Opened once, to reuse connections and credentials.
         let mut target = self.target.get().cloned();
         if target.is_none() {

@@ -37,7 +37,7 @@ pub(crate) fn add_all(coordinator: &Arc<Coordinator>, scope: &Arc<Scope>, loops:
                 $name,
                 coordinator,
                 scope,
-                $run,
+                |coordinator, scope| run_unless(may_be_copy, coordinator, scope, $run),
             )
         };
     }
@@ -54,7 +54,8 @@ pub(crate) fn add_all(coordinator: &Arc<Coordinator>, scope: &Arc<Scope>, loops:
     // For loops that contact Milvus or write outside the data directories. They do not run in a drill.
     macro_rules! add_outbound {
         ($add:ident, $name:literal, $run:expr) => {
-            $add!($name, move |coordinator, scope| run_after_drill(
+            $add!($name, move |coordinator, scope| run_unless(
+                is_drill,
                 coordinator,
                 scope,
                 $run
@@ -68,7 +69,7 @@ pub(crate) fn add_all(coordinator: &Arc<Coordinator>, scope: &Arc<Scope>, loops:
         "segments",
         coordinator,
         scope,
-        flush,
+        move |coordinator, scope| run_unless(may_be_copy, coordinator, scope, flush),
     );
     add_settled!("channels", channels::run);
     add!("data-nodes", nodes::run);
@@ -93,8 +94,19 @@ pub(crate) fn add_all(coordinator: &Arc<Coordinator>, scope: &Arc<Scope>, loops:
     add_outbound!(add, "root-coord", milvus::root_coord::follow::run);
 }
 
-/// Runs a loop once the cluster is not a drill. A drill becomes a normal cluster when it adopts an object store.
-async fn run_after_drill<F>(
+/// A drill becomes a normal cluster when it adopts an object store.
+fn is_drill(coordinator: &Coordinator) -> bool {
+    coordinator.state().is_drill()
+}
+
+/// A copy's state still lists the original's nodes.
+fn may_be_copy(coordinator: &Coordinator) -> bool {
+    coordinator.consensus().possible_copy().is_some()
+}
+
+/// Starts a loop once `is_held` is false.
+async fn run_unless<F>(
+    is_held: fn(&Coordinator) -> bool,
     coordinator: Arc<Coordinator>,
     scope: Arc<Scope>,
     run: impl FnOnce(Arc<Coordinator>, Arc<Scope>) -> F,
@@ -102,7 +114,7 @@ async fn run_after_drill<F>(
     F: Future<Output = ()>,
 {
     let never = Notify::new();
-    while coordinator.state().is_drill() {
+    while is_held(&coordinator) {
         if !scope.next_round(&never, Duration::from_secs(1)).await {
             return;
         }

@@ -242,6 +242,9 @@ pub(super) fn may_end_tolerances(
     if !coordinator.settings().policy.gc.enabled {
         return Err(Obstacle::Off);
     }
+    if let Some(reason) = coordinator.consensus().possible_copy() {
+        return Err(Obstacle::Owner(reason.to_owned()));
+    }
     if let Some(owner) = scope.owner.lock().as_ref().filter(|owner| owner.forbids()) {
         return Err(Obstacle::Owner(owner.reason()));
     }

@@ -57,6 +57,9 @@ impl Coordinator {
         }
         let failed =
             |error: String| ApiError::Internal(format!("failed to copy a deltalog: {error}"));
+        if let Some(reason) = self.consensus().possible_copy() {
+            return Err(failed(reason.to_owned()));
+        }
         if self.state().is_drill() {
             return Err(failed(
                 "this cluster was restored as a drill, and writes no objects".into(),

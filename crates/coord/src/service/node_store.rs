@@ -62,6 +62,9 @@ impl Coordinator {
         scope: &Scope,
         request: &RegisterRequest,
     ) -> Result<Option<RegisterResponse>> {
+        if let Some(reason) = self.consensus().possible_copy() {
+            return Err(ApiError::NotReady(reason.to_owned()));
+        }
         let seen = scope.owner.lock().clone();
         let (known, level, is_empty) = {
             let state = self.state();

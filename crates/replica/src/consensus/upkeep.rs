@@ -41,6 +41,15 @@ impl Consensus {
         }
     }
 
+    /// Why this replica must not touch the object store, the backup or any node, if it must not. With other voters, a
+    /// copy is not elected.
+    pub fn possible_copy(&self) -> Option<&'static str> {
+        (self.links.is_displaced() && self.other_voters().is_empty()).then_some(
+            "the only voter is not at its registered peer address, so it may be a copy, and does not use the object \
+             store or the backup target; if it has moved, run the command in the alarm address-changed",
+        )
+    }
+
     /// Whether this replica has a vote.
     pub fn is_voter(&self) -> bool {
         let metrics = self.raft.server_metrics();

@@ -34,8 +34,12 @@ impl Backup {
             created_ms,
             release: env!("CARGO_PKG_VERSION").into(),
         };
-        let read = self.node.consensus().store().export(origin).await;
-        let mut read = read.map_err(failed)?;
+        let store = self.node.consensus().store();
+        let mut read = match self.node.stopping().is_cancelled() {
+            // The replica may have stopped because its directory is gone.
+            true => store.export_at_rest(origin),
+            false => store.export(origin).await.map_err(failed)?,
+        };
         // The permit is released after the last frame.
         let holding = move |_: &_| {
             let _held = &permit;

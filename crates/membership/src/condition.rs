@@ -23,6 +23,8 @@ pub enum Condition {
     CatchingUp,
     /// There is a leader, but no majority writes its entries, so no write is acknowledged.
     Stalled,
+    /// The replica's files were deleted, moved or replaced. It only reports its status, and saves snapshots.
+    DirectoryLost,
 }
 
 impl Condition {
@@ -43,6 +45,7 @@ impl Condition {
             Self::LeaderUnreachable => "leader-unreachable",
             Self::CatchingUp => "catching-up",
             Self::Stalled => "stalled",
+            Self::DirectoryLost => "directory-lost",
         }
     }
 }

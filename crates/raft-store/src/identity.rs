@@ -6,9 +6,9 @@
 
 use std::fs::{self, DirBuilder, File, Permissions, TryLockError};
 use std::io;
-use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use serde::{Deserialize, Serialize};
 
@@ -110,6 +110,8 @@ pub struct DataDir {
     path: PathBuf,
     lock: Arc<File>,
     identity: Mutex<Option<DataDirIdentity>>,
+    /// The files that an open store never replaces. They are kept open, so that their inode numbers are not reused.
+    pinned: OnceLock<Vec<(&'static str, File)>>,
 }
 
 impl DataDir {
@@ -199,6 +201,7 @@ impl DataDir {
             path,
             lock: Arc::new(lock),
             identity: Mutex::new(None),
+            pinned: OnceLock::new(),
         })
     }
 
@@ -262,6 +265,40 @@ impl DataDir {
                 tracing::debug!(%error, path = %path.display(), "cannot restrict permissions");
             }
         }
+    }
+
+    /// Remembers the files of the store that has just been opened, for [`lost_file`](Self::lost_file).
+    pub(crate) fn pin(&self) -> io::Result<()> {
+        let open = |name| Ok((name, File::open(self.path.join(name))?));
+        let files = [witness::NAME, "log", "state"].into_iter().map(open);
+        let _ = self.pinned.set(files.collect::<io::Result<_>>()?);
+        Ok(())
+    }
+
+    /// A file of the open store that has been deleted, moved or replaced, if there is one. Writes to the store still
+    /// succeed then, but are lost at the next start.
+    pub fn lost_file(&self) -> Option<PathBuf> {
+        let pinned = self
+            .pinned
+            .get()?
+            .iter()
+            .map(|(name, file)| (*name, Some(file)));
+        let replaceable = [IDENTITY, "log/CURRENT", "state/CURRENT"].map(|name| (name, None));
+        pinned.chain(replaceable).find_map(|(name, open)| {
+            let path = self.path.join(name);
+            let is_lost = match (fs::metadata(&path), open.map(File::metadata)) {
+                (Ok(found), Some(Ok(open))) => {
+                    (found.dev(), found.ino()) != (open.dev(), open.ino())
+                }
+                (Ok(_), _) => false,
+                // A failing disk stops the store at its next write.
+                (Err(error), _) => matches!(
+                    error.kind(),
+                    io::ErrorKind::NotFound | io::ErrorKind::NotADirectory
+                ),
+            };
+            is_lost.then_some(path)
+        })
     }
 
     pub(crate) fn lock(&self) -> Arc<File> {

@@ -147,6 +147,7 @@ pub fn open<M: StateMachine>(
     let volume = rocks_volume(dir, options)?;
     let opened = open_volume(volume, machine, options, WriterMode::Thread)?;
     dir.make_private();
+    dir.pin().map_err(OpenError::io("data directory"))?;
     Ok(opened)
 }
 

@@ -104,7 +104,7 @@ async fn serve(
         let all = host.security().credentials();
         tls::watch(all, renewed.clone(), metrics::certificate_days)
     };
-    let outcome = tokio::select! {
+    let mut outcome = tokio::select! {
         () = until_stopped(&host, &stop) => Ok(()),
         reason = run_restarting("own-failure", || host.wait_failed()) => Err(ServerError::Stopped(reason)),
         reason = run_restarting("own-removal", || removal::wait_removed(&host)) => Err(ServerError::Removed(reason)),
@@ -119,8 +119,22 @@ async fn serve(
             Err(error) => error.to_string(),
         })),
     };
+    if matches!(
+        outcome,
+        Err(ServerError::Stopped(_) | ServerError::OutOfService(_))
+    ) {
+        let _ = tokio::time::timeout(Duration::from_secs(1), host.check_files()).await;
+    }
     // Transfer leadership before closing the ports, so that clients are redirected to the new leader.
     host.stop().await;
+    if let Some(reason) = host.lost_files() {
+        // This process may have the last copy of the data.
+        tracing::error!("{reason}");
+        stop.cancelled().await;
+        // Closing RocksDB would flush it into whatever is at the path now.
+        std::mem::forget(host.clone());
+        outcome = Ok(());
+    }
     closed.cancel();
     if !sockets.is_finished() && tokio::time::timeout(STOP_TIMEOUT, sockets).await.is_err() {
         tracing::info!("some connections were still open at shutdown");

@@ -20,7 +20,7 @@ use super::verify::{SnapshotContent, SnapshotManifest, SnapshotOrigin, end_of};
 use super::{CHUNK_BYTES, SnapshotData, files};
 use crate::engine::ReadView;
 use crate::state::AppliedState;
-use crate::state::tables::MachineView;
+use crate::state::tables::{MachineView, read_applied};
 
 /// Frames made before they are asked for.
 const AHEAD: usize = 2;
@@ -317,6 +317,24 @@ impl SnapshotData {
             bytes,
             frames,
         })
+    }
+
+    /// Returns the rows of a live database. The frames end with an error if it has advanced since this position.
+    pub(crate) fn export_rows(self, origin: SnapshotOrigin) -> SnapshotExport {
+        let SnapshotReader { data, scan, packer } = self.reader_from(origin);
+        let frames = from_aside(move |frames| {
+            data.database().view(|view| {
+                if read_applied(view)?.log_id != data.applied().log_id {
+                    return Err(io::Error::other("the state has changed; try again"));
+                }
+                send_all(scan, packer, &MachineView(view), frames)
+            })
+        });
+        SnapshotExport {
+            applied: self.applied,
+            bytes: 0,
+            frames,
+        }
     }
 
     /// Returns what `work` sends, which reads the rows on a thread of its own with low priority.

@@ -341,6 +341,11 @@ impl<M: StateMachine> StateStore<M> {
         data.export(origin)
     }
 
+    /// Like [`export`](Self::export) for a state that no longer changes. It is slower, but writes nothing to the disk.
+    pub fn export_at_rest(&self, origin: SnapshotOrigin) -> SnapshotExport {
+        SnapshotData::new(self.shared.db(), self.applied()).export_rows(origin)
+    }
+
     /// Returns what `work` sends, which reads the machine's rows as they are now, on a thread of its own with low
     /// priority. The state goes on meanwhile; the files of this moment stay on the disk until the work ends. Nobody
     /// listens any more when the result was dropped.

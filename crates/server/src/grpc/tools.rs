@@ -69,6 +69,7 @@ pub(super) fn component_states(host: &Host) -> ComponentStates {
         Condition::NoQuorum
         | Condition::NoLeader
         | Condition::LeaderUnreachable
+        | Condition::DirectoryLost
         | Condition::Stalled => StateCode::Abnormal,
     };
     let role = if leads { "leader" } else { "follower" };

@@ -1,9 +1,9 @@
 //! Tracks free disk space in the data directory and manages the reserve file.
 
-use std::convert::Infallible;
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use nix::fcntl::posix_fallocate;
@@ -78,12 +78,15 @@ pub(crate) fn prepare_reserve(directory: &Path, config: &DiskConfig) {
 /// Measures the free space, and creates or deletes the reserve file as needed.
 fn measure(directory: &Path, was: DiskSpace, config: &DiskConfig) -> io::Result<(DiskSpace, u64)> {
     let path = directory.join(RESERVE);
+    let (exists, is_expected) = (path.exists(), was.reserve);
     let was = DiskSpace {
-        reserve: path.exists(),
+        reserve: exists,
         ..was
     };
     let left = free(directory)?;
     let mut space = was.next(left, config);
+    // If another process has deleted it, the next round shows whether it is emptying the directory.
+    space.reserve &= exists || !is_expected;
     if space.reserve != was.reserve {
         let changed = if space.reserve {
             create_reserve(&path, config.reserve)
@@ -119,12 +122,16 @@ fn log_change(directory: &Path, was: DiskSpace, space: DiskSpace, left: u64, con
     }
 }
 
-pub(super) async fn watch(host: &Host, replica: &Replica) -> Infallible {
+/// Runs until the replica's files are no longer in the directory. Returns the reason.
+pub(super) async fn watch(host: &Arc<Host>, replica: &Replica) -> String {
     let directory: PathBuf = host.data_dir().path().to_owned();
     let mut tick = tokio::time::interval(INTERVAL);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
         tick.tick().await;
+        if let Some(reason) = host.check_files().await {
+            return reason;
+        }
         let was = replica.health().space.lock().0;
         let (path, config) = (directory.clone(), host.config().disk.clone());
         // Any file system operation can hang on a faulty disk.

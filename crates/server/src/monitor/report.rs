@@ -19,6 +19,8 @@ const STARTUP_GRACE: Duration = Duration::from_secs(5);
 pub struct Facts {
     /// The replica is shutting down.
     pub stopping: bool,
+    /// Which file of the data directory is gone, and what to do.
+    pub lost_files: Option<String>,
     /// The replica belongs to a cluster that has been formed.
     pub formed: bool,
     /// The time since the replica started as a member of that cluster.
@@ -54,9 +56,12 @@ pub struct HealthReport {
 /// Derives the health from the facts. The caller adds the alarms.
 pub fn report(facts: Facts) -> HealthReport {
     let quorum = quorate_replica::quorum(facts.voters);
-    let is_served = facts.served_ago.is_some_and(|ago| ago <= facts.grace);
+    let is_served =
+        facts.lost_files.is_none() && facts.served_ago.is_some_and(|ago| ago <= facts.grace);
     let is_new = facts.served_ago.is_none() && facts.started_ago <= STARTUP_GRACE;
-    let condition = if facts.stopping {
+    let condition = if facts.lost_files.is_some() {
+        Condition::DirectoryLost
+    } else if facts.stopping {
         Condition::Stopping
     } else if !facts.formed {
         Condition::WaitingForInit
@@ -94,6 +99,7 @@ pub fn report(facts: Facts) -> HealthReport {
         Condition::NoLeader => {
             "there is no leader; an election is in progress".to_owned()
         }
+        Condition::DirectoryLost => facts.lost_files.unwrap_or_default(),
         Condition::LeaderUnreachable => facts.leader_problem.unwrap_or_default(),
         Condition::CatchingUp => "this replica is catching up, or waiting for its vote".to_owned(),
         Condition::Stalled => {
@@ -151,6 +157,7 @@ mod tests {
     fn well() -> Facts {
         Facts {
             stopping: false,
+            lost_files: None,
             formed: true,
             started_ago: STARTUP_GRACE * 2,
             served_ago: Some(Duration::ZERO),

@@ -167,6 +167,7 @@ fn facts(host: &Host) -> Facts {
     let election = host.timing().election_max;
     let mut facts = Facts {
         stopping: host.is_stopping(),
+        lost_files: host.lost_files().cloned(),
         formed: false,
         started_ago: Duration::ZERO,
         served_ago: None,

@@ -47,17 +47,16 @@ pub(crate) async fn run(monitor: &Arc<Monitor>) -> String {
         never = existing_backup::watch(host) => match never {},
     };
     host.alarms().set(Alarm::BackupFound, None);
-    let directory = host.data_dir().path();
     let never = |never: Infallible| match never {};
     tokio::select! {
-        it = run_restarting("disk-room", || disk_space::watch(host, replica)) => never(it),
+        reason = run_restarting("disk-room", || disk_space::watch(host, replica)) => reason,
         it = run_restarting("peers-health", || peers::watch(replica)) => never(it),
         it = run_restarting("disk-duty", || steer::watch(monitor, replica)) => never(it),
         it = run_restarting("network", || network::watch(host, replica)) => never(it),
         it = run_restarting("disturbances", || disturbances::watch(monitor, replica)) => never(it),
         it = run_restarting("moved-members", || moves::follow(replica)) => never(it),
         it = run_restarting("leader-changes", || scrape::count_leader_changes(replica)) => never(it),
-        it = run_restarting("resolved-peers", || resolved_peers::keep_current(directory, replica.links())) => never(it),
+        it = run_restarting("resolved-peers", || resolved_peers::keep_current(host, replica.links())) => never(it),
         it = run_restarting("disk-space", || space::watch(monitor, replica)) => never(it),
         it = run_restarting("log-size", || log::watch(host, replica)) => never(it),
         it = run_restarting("feature-level", || level::watch(replica)) => never(it),

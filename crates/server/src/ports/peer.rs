@@ -138,6 +138,11 @@ impl PeerService {
             )
         })?;
         self.rejections.check(route, replica)?;
+        if self.host.lost_files().is_some() {
+            return Err(Status::unavailable(
+                "this replica has lost its data directory",
+            ));
+        }
         Ok(replica)
     }
 }

@@ -1,7 +1,7 @@
 //! The state of this process: either waiting for a cluster or a member of one.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use quorate_admin::alarm::Alarms;
@@ -45,7 +45,8 @@ struct Readiness {
     is_etcd_port_open: AtomicBool,
     /// Whether the data directory has the files of a removed member, which stay until this replica joins again.
     is_removed: AtomicBool,
-
+    /// See [`Host::lost_files`].
+    lost_files: OnceLock<String>,
     /// Why the initial cluster has not been formed yet.
     bootstrap_obstacle: parking_lot::Mutex<String>,
 }
@@ -85,6 +86,7 @@ impl Host {
                 is_stopping: AtomicBool::new(false),
                 is_etcd_port_open: AtomicBool::new(false),
                 is_removed: AtomicBool::new(is_removed),
+                lost_files: OnceLock::new(),
                 bootstrap_obstacle: "forming the initial cluster".to_owned().into(),
             },
         }))
@@ -187,6 +189,25 @@ impl Host {
 
     pub(crate) fn data_dir(&self) -> &DataDir {
         &self.data_dir
+    }
+
+    /// Checks that the replica's files are still in the data directory, and returns [`lost_files`](Self::lost_files).
+    pub(crate) async fn check_files(self: &Arc<Self>) -> Option<String> {
+        let host = self.clone();
+        if let Ok(Some(file)) = tokio::task::spawn_blocking(move || host.data_dir.lost_file()).await
+        {
+            let _ = self.readiness.lost_files.set(format!(
+                "{} was deleted, moved or replaced, so this replica has stopped serving. If no other replica has \
+                 the data, run `quorate snapshot save` against this one before you stop it",
+                file.display()
+            ));
+        }
+        self.lost_files().cloned()
+    }
+
+    /// Why the replica has stopped serving, if its files have been missing at any time.
+    pub(crate) fn lost_files(&self) -> Option<&String> {
+        self.readiness.lost_files.get()
     }
 
     /// The replica, or `None` until this process belongs to a cluster.
@@ -379,7 +400,9 @@ impl Host {
     /// Transfers leadership and stops the replica.
     pub(crate) async fn stop(&self) {
         if let Some(replica) = self.replica() {
-            replica.stop(self.is_stopping()).await;
+            replica
+                .stop(self.is_stopping() || self.lost_files().is_some())
+                .await;
         }
     }
 }

@@ -30,8 +30,11 @@ pub(crate) const DIVERGED: Marker = Marker {
 };
 
 impl Marker {
-    /// Creates the marker file. A failure is only logged.
+    /// Creates the marker file, unless the directory has been emptied or replaced. A failure is only logged.
     pub(crate) fn write_reason(&self, data_dir: &DataDir, reason: &str) {
+        if data_dir.lost_file().is_some() {
+            return;
+        }
         let write = || {
             let mut file = File::create(data_dir.path().join(self.file))?;
             file.write_all(format!("{reason}\n").as_bytes())?;

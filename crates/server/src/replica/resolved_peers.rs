@@ -5,9 +5,12 @@ use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::path::Path;
+use std::sync::Arc;
 
 use quorate_replica::links::GrpcLinks;
 use quorate_replica::transport::MemberLinks;
+
+use super::host::Host;
 
 /// The file's name in the data directory. Each line is `HOST:PORT IP:PORT`.
 const FILE: &str = "resolved-peers";
@@ -34,13 +37,13 @@ fn write(directory: &Path, resolved: &Resolved) -> std::io::Result<()> {
 }
 
 /// Rewrites the file whenever a member responds at another IP address.
-pub(crate) async fn keep_current(directory: &Path, links: &GrpcLinks) -> Infallible {
+pub(crate) async fn keep_current(host: &Arc<Host>, links: &GrpcLinks) -> Infallible {
     let (mut changes, mut written) = (links.changes(), Resolved::new());
     loop {
         let resolved = links.resolved();
-        if resolved != written {
+        if resolved != written && host.check_files().await.is_none() {
             written = resolved.clone();
-            let directory = directory.to_owned();
+            let directory = host.data_dir().path().to_owned();
             let outcome = tokio::task::spawn_blocking(move || write(&directory, &resolved)).await;
             if let Ok(Err(error)) = outcome {
                 tracing::warn!(%error, "failed to save the members' IP addresses; a restart will need DNS");

@@ -47,6 +47,7 @@ fn is_open(condition: Condition, unserved_for: Duration, election: Duration) -> 
         | Condition::LeaderUnreachable => unserved_for < election * ELECTIONS,
         // This replica has not served since its start.
         Condition::WaitingForInit | Condition::Starting | Condition::CatchingUp => false,
+        Condition::DirectoryLost => false,
     }
 }
 

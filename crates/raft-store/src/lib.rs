@@ -16,6 +16,7 @@ mod metrics;
 mod piece;
 mod row_checksum;
 pub mod runtime;
+mod salvage;
 mod snapshot;
 mod state;
 pub mod testing;
@@ -40,6 +41,7 @@ pub use machine::{AppliedEntry, Commit, RowChange, StateMachine};
 pub use metrics::METRICS;
 pub use piece::{LogPiece, PIECE_BYTES_MAX, PieceHeader};
 pub use runtime::Runtime;
+pub use salvage::Salvage;
 pub use snapshot::{
     DatabaseFile, Restore, RestoreError, Restored, SNAPSHOT_FORMAT, SnapshotContent,
     SnapshotCutter, SnapshotData, SnapshotExport, SnapshotFrames, SnapshotManifest, SnapshotOrigin,
@@ -251,13 +253,20 @@ fn open_both<M: StateMachine>(
 
 /// Damaged or missing data makes the member untrusted for good; any other error may pass.
 fn refuse(volume: &dyn Volume, name: &'static str, source: io::Error) -> OpenError {
-    match source.kind() {
-        io::ErrorKind::InvalidData | io::ErrorKind::NotFound => OpenError::Untrusted {
+    match is_damage(&source) {
+        true => OpenError::Untrusted {
             file: volume.display_path(name),
             what: source,
         },
-        _ => OpenError::io(name)(source),
+        false => OpenError::io(name)(source),
     }
+}
+
+fn is_damage(error: &io::Error) -> bool {
+    matches!(
+        error.kind(),
+        io::ErrorKind::InvalidData | io::ErrorKind::NotFound
+    )
 }
 
 /// Makes sure that state and snapshot reach at least to where the log begins.

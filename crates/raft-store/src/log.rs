@@ -6,6 +6,7 @@ mod codec;
 mod files;
 mod load;
 mod reader;
+mod salvage;
 mod store;
 mod syncs;
 mod tail;
@@ -14,6 +15,7 @@ mod tests;
 mod writer;
 
 pub(crate) use load::{CommittedEntries, NAME, OpenedLog};
+pub(crate) use salvage::SalvagedLog;
 pub use store::{LogMonitor, LogStore};
 pub use syncs::SyncTimes;
 pub use tail::LogStats;

@@ -10,8 +10,8 @@ use std::sync::Arc;
 use futures::TryStreamExt;
 use quorate_meta::State;
 use quorate_raft_store::{
-    DataDir, DataDirIdentity, Entry, LogId, LogStore, Member, MemberId, Options, ReadView, Restore,
-    RestoreError, SnapshotOrigin, StateStore,
+    DataDir, DataDirIdentity, Entry, LogId, LogStore, Member, MemberId, OpenError, Options, REJOIN,
+    ReadView, Restore, RestoreError, Salvage, SnapshotOrigin, StateStore,
 };
 use quorate_replica::MetaMachine;
 
@@ -19,7 +19,7 @@ use super::{
     BackupRestoreError, Destination, RestorePlan, RestorePoint, RestoreSource, RestoredState,
     Restoring,
 };
-use crate::catalog::{Catalog, Position, Unrestorable, Until};
+use crate::catalog::{Catalog, ClusterBackup, Position, Unrestorable, Until};
 use crate::chain::entry_ms;
 use crate::target::Target;
 
@@ -31,8 +31,22 @@ const UNTIMED_MAX: u64 = 64;
 /// A stopped replica's log and state.
 pub struct Survivor {
     identity: DataDirIdentity,
-    log: LogStore,
+    log: Log,
     state: StateStore<MetaMachine>,
+    /// Why the directory may lack writes that its cluster has acknowledged.
+    pub warnings: Vec<String>,
+}
+
+enum Log {
+    Complete(LogStore),
+    /// The consecutive entries that verify.
+    Salvaged(Vec<Entry>),
+}
+
+fn new_machine() -> Arc<MetaMachine> {
+    let machine = Arc::new(MetaMachine::new());
+    machine.checks().disable();
+    machine
 }
 
 /// The result of comparing a replica's data directory with its cluster's archive.
@@ -46,6 +60,8 @@ pub struct Newest {
     pub archive: Option<Position>,
     /// The last archived index, if it is beyond `source` but cannot be restored because earlier files are missing.
     pub unreachable_index: Option<u64>,
+    /// See [`Survivor::warnings`].
+    pub warnings: Vec<String>,
     /// Set if the archive is newer.
     point: Option<RestorePoint>,
 }
@@ -58,22 +74,52 @@ impl Newest {
 }
 
 impl Survivor {
-    /// Opens the data directory of a stopped replica.
+    /// Opens the data directory of a stopped replica. If a member could not start on it, takes the part that verifies.
     ///
     /// # Errors
-    /// The directory belongs to no cluster, or its log or state is corrupt.
+    /// The directory belongs to no cluster, or has no readable state.
     pub fn open(directory: &DataDir) -> Result<Self, RestoreError> {
-        let machine = Arc::new(MetaMachine::new());
-        machine.checks().disable();
-        let (log, state) = quorate_raft_store::open(directory, machine, &Options::default())?;
         let identity = directory
             .identity()
             .ok_or_else(|| io::Error::other("it has no identity"))?;
-        Ok(Self {
-            identity,
-            log,
+        match quorate_raft_store::open(directory, new_machine(), &Options::default()) {
+            Ok((log, state)) => Ok(Self {
+                identity,
+                log: Log::Complete(log),
+                state,
+                warnings: Vec::new(),
+            }),
+            Err(error @ (OpenError::Untrusted { .. } | OpenError::StateLost { .. })) => {
+                let problem = error.to_string().replace(&format!("; {REJOIN}"), "");
+                Self::salvage(directory, identity, &problem)
+                    .map_err(|error| io::Error::other(format!("{problem}; {error}")).into())
+            }
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    fn salvage(directory: &DataDir, identity: DataDirIdentity, problem: &str) -> io::Result<Self> {
+        let Salvage {
             state,
-        })
+            entries,
+            acknowledged,
+        } = Salvage::open(directory, new_machine())?;
+        let mut survivor = Self {
+            identity,
+            log: Log::Salvaged(entries),
+            state,
+            warnings: Vec::new(),
+        };
+        let last = survivor.last_index();
+        let missing = match acknowledged.filter(|id| id.index > last) {
+            Some(id) => format!("entries {} to {} are missing", last + 1, id.index),
+            None => "later entries may be missing".to_owned(),
+        };
+        survivor.warnings.push(format!(
+            "The directory is damaged, or was copied while its replica ran ({problem}). It verifies up to log index \
+             {last}; {missing}."
+        ));
+        Ok(survivor)
     }
 
     /// The members of the replica's cluster.
@@ -99,13 +145,28 @@ impl Survivor {
     }
 
     fn last_index(&self) -> u64 {
-        let logged = self.log.stats().last.map_or(0, |id| id.index);
-        logged.max(self.applied_index())
+        let logged = match &self.log {
+            Log::Complete(log) => log.stats().last,
+            Log::Salvaged(entries) => entries.last().map(|entry| entry.log_id),
+        };
+        logged.map_or(0, |id| id.index).max(self.applied_index())
+    }
+
+    /// One or more entries from `index` on; none if the log lacks that entry.
+    fn entries(&self, index: u64, end: u64) -> io::Result<Option<Vec<Entry>>> {
+        match &self.log {
+            Log::Complete(log) => log.monitor().entries(index, end, REPLAY_BYTES),
+            Log::Salvaged(entries) => {
+                let found = entries.binary_search_by_key(&index, |entry| entry.log_id.index);
+                Ok(found.ok().map(|at| entries[at..=at].to_vec()))
+            }
+        }
     }
 
     fn entry(&self, index: u64) -> io::Result<Option<Entry>> {
-        let entries = self.log.monitor().entries(index, index + 1, 1)?;
-        Ok(entries.and_then(|mut entries| entries.pop()))
+        Ok(self
+            .entries(index, index + 1)?
+            .and_then(|mut entries| entries.pop()))
     }
 
     fn end(&self) -> io::Result<Position> {
@@ -122,7 +183,8 @@ impl Survivor {
     /// Compares the directory with the archive at `target`. Without a target, the directory is the newest.
     ///
     /// # Errors
-    /// The target is not the cluster's or cannot be read, or another cluster has already replaced this one.
+    /// The target is not the cluster's or cannot be read, its archive has diverged from the directory, or another
+    /// cluster has already replaced this one.
     pub async fn newest(&self, target: Option<&Target>) -> Result<Newest, BackupRestoreError> {
         let (cluster_id, directory) = (
             &self.identity.cluster_id,
@@ -133,6 +195,7 @@ impl Survivor {
             directory,
             archive: None,
             unreachable_index: None,
+            warnings: self.warnings.clone(),
             point: None,
         };
         let Some(target) = target else {
@@ -141,6 +204,9 @@ impl Survivor {
         let catalog = Catalog::read(target).await?;
         self.check_target(target, &catalog)?;
         let own = catalog.cluster(cluster_id);
+        if let Some(own) = own {
+            self.check_history(target, own).await?;
+        }
         newest.archive = own.and_then(|own| own.last_restorable());
         if let Some(archived) = newest.archive.filter(|it| it.index > self.applied_index()) {
             let until = Some(Until::Index(archived.index));
@@ -157,6 +223,37 @@ impl Survivor {
         let last_index = own.map(|own| own.last_index());
         newest.unreachable_index = last_index.filter(|index| *index > newest.source.position.index);
         Ok(newest)
+    }
+
+    /// Fails if the directory and the archive have committed different entries. A higher index is then not newer.
+    async fn check_history(
+        &self,
+        target: &Target,
+        own: &ClusterBackup,
+    ) -> Result<(), BackupRestoreError> {
+        let mut pieces = own.windows().iter().flat_map(|window| &window.pieces);
+        let Some(name) = pieces.rfind(|piece| piece.first <= self.applied_index()) else {
+            return Ok(());
+        };
+        let index = name.last.min(self.applied_index());
+        let Some(logged) = self.entry(index).map_err(RestoreError::from)? else {
+            return Ok(());
+        };
+        if target
+            .archive(&own.id)
+            .read(name)
+            .await?
+            .entries
+            .contains(&logged)
+        {
+            return Ok(());
+        }
+        let problem = format!(
+            "it has another entry than the directory at log index {index}, because the replica was rolled back or \
+             copied. To take the archive, use `quorate snapshot restore`"
+        );
+        let choices = Vec::new();
+        Err(Unrestorable { problem, choices }.into())
     }
 
     fn check_target(&self, target: &Target, catalog: &Catalog) -> Result<(), Unrestorable> {
@@ -216,8 +313,7 @@ impl Survivor {
         scratch: &Path,
         read: impl FnOnce(&State, &dyn ReadView) -> T,
     ) -> Result<T, RestoreError> {
-        let machine = Arc::new(MetaMachine::new());
-        machine.checks().disable();
+        let machine = new_machine();
         let member = Restore::begin(
             scratch,
             self.identity.clone(),
@@ -238,14 +334,17 @@ impl Survivor {
             created_ms: 0,
             release: env!("CARGO_PKG_VERSION").into(),
         };
-        let mut export = self.state.export(origin).await?;
+        let mut export = match self.log {
+            Log::Complete(_) => self.state.export(origin).await?,
+            Log::Salvaged(_) => self.state.export_at_rest(origin),
+        };
         while let Some(frame) = export.frames.try_next().await? {
             restoring.member.push(&frame)?;
         }
         let mut next = export.applied.index().map_or(0, |index| index + 1);
         let end = self.last_index() + 1;
         while next < end {
-            let entries = self.log.monitor().entries(next, end, REPLAY_BYTES)?;
+            let entries = self.entries(next, end)?;
             let entries =
                 entries.ok_or_else(|| io::Error::other(format!("log entry {next} is missing")))?;
             next += entries.len() as u64;

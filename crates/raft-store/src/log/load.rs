@@ -243,7 +243,10 @@ impl CommittedEntries {
 }
 
 /// One batch of the last groups, which the log may lack, if the witness has them.
-fn missing(engine: &dyn Engine, witness: &mut Witness) -> io::Result<Option<Vec<BatchOp>>> {
+pub(super) fn missing(
+    engine: &dyn Engine,
+    witness: &mut Witness,
+) -> io::Result<Option<Vec<BatchOp>>> {
     let group = meta_of(engine)?.group;
     let mut writes = Vec::new();
     for batch in witness.missing_batches(group) {
@@ -256,7 +259,7 @@ fn missing(engine: &dyn Engine, witness: &mut Witness) -> io::Result<Option<Vec<
     Ok((!writes.is_empty()).then_some(writes))
 }
 
-fn meta_of(engine: &dyn Engine) -> io::Result<Meta> {
+pub(super) fn meta_of(engine: &dyn Engine) -> io::Result<Meta> {
     let mut meta = None;
     engine.with_view(&mut |view| meta = Some(get_meta(|key| view.get(key))))?;
     meta.unwrap_or_else(|| Err(io::Error::other("cannot open a read view of the log")))

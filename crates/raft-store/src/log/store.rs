@@ -172,11 +172,7 @@ impl LogMonitor {
                 Ok(()) => return Ok(()),
                 Err(error) => error,
             };
-            let is_damage = matches!(
-                error.kind(),
-                io::ErrorKind::InvalidData | io::ErrorKind::NotFound
-            );
-            if is_damage && self.tail(|tail| tail.removals) == Some(removals) {
+            if crate::is_damage(&error) && self.tail(|tail| tail.removals) == Some(removals) {
                 return Err(ScrubError::Unsound(error));
             }
             last_error = Some(error);

@@ -67,6 +67,11 @@ pub async fn hand_back(path: &Path, is_forced: bool) -> Result<HandedBack, Recov
     let own = directory
         .identity()
         .ok_or_else(|| rejected("the directory belongs to no cluster"))?;
+    if let Some(warning) = survivor.warnings.first() {
+        return Err(rejected(&format!(
+            "{warning} To accept that, run `quorate recover` first"
+        )));
+    }
     let members = survivor.members();
     if members.len() > 1 && !is_forced {
         return Err(rejected(

@@ -20,6 +20,7 @@ use quorate_rpc::{peer, with_causes};
 
 use crate::config::Config;
 use crate::config::tls::PortSecurity;
+use crate::replica::markers;
 
 /// Marks a data directory to which `quorate.cluster.forceNew` has been applied.
 pub(super) const FORCED: &str = "FORCED_NEW_CLUSTER";
@@ -90,7 +91,14 @@ pub fn describe(newest: &Newest) -> String {
         ),
         None => "Later writes that only the lost replicas had are lost.".to_owned(),
     };
-    format!("{taken} {lost} Writes that were still waiting for a response may have been applied.")
+    let warnings: String = newest
+        .warnings
+        .iter()
+        .flat_map(|it| [it.as_str(), " "])
+        .collect();
+    format!(
+        "{warnings}{taken} {lost} Writes that were still waiting for a response may have been applied."
+    )
 }
 
 /// Opens the directory of a stopped member.
@@ -125,12 +133,25 @@ pub fn open_survivor(path: &Path) -> Result<(DataDir, Survivor), RecoveryError> 
     let untrusted = |why: String| {
         RecoveryError::Rejected(format!("{shown} cannot be recovered: {why}; {from_backup}"))
     };
-    crate::replica::markers::OUT_OF_SERVICE
+    markers::OUT_OF_SERVICE
         .refuse(&directory)
         .map_err(|_| untrusted("it is marked OUT_OF_SERVICE".to_owned()))?;
-    let survivor = Survivor::open(&directory);
-    let survivor = survivor
-        .map_err(|error| untrusted(with_causes(&error).replace(quorate_raft_store::REJOIN, "")))?;
+    let mut survivor =
+        Survivor::open(&directory).map_err(|error| untrusted(with_causes(&error)))?;
+    for (marker, warning) in [
+        (
+            markers::REMOVED,
+            "The replica was removed, and lacks its cluster's later writes.",
+        ),
+        (
+            markers::DIVERGED,
+            "The replica has diverged, and lacks its cluster's later writes.",
+        ),
+    ] {
+        survivor
+            .warnings
+            .extend(marker.is_set(&directory).then(|| warning.to_owned()));
+    }
     Ok((directory, survivor))
 }
 

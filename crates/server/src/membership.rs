@@ -3,6 +3,7 @@
 //! leader's changes.
 
 pub(crate) mod bootstrap;
+mod etcd_wal;
 pub(crate) mod existing_backup;
 pub mod hand_back;
 pub(crate) mod moves;

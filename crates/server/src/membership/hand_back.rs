@@ -8,12 +8,13 @@ use std::io;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
-use quorate_etcd_server::files::{EtcdMember, MEMBER, write_member};
+use quorate_etcd_server::files::{EtcdMember, MEMBER, WAL, write_member};
 use quorate_membership::{PeerReport, Roster};
 use quorate_meta::State;
 use quorate_raft_store::{Member, MemberId};
 use quorate_replica::machine::EtcdRows;
 
+use super::etcd_wal::{self, EtcdWal};
 use super::recovery::{RecoveryError, open_survivor, swap};
 use crate::replica::etcd_guard;
 
@@ -33,6 +34,8 @@ pub struct HandedBack {
     pub has_auth: bool,
     /// The subdirectory with Quorate's files, and with etcd's from before a takeover.
     pub old_files: PathBuf,
+    /// Whether the WAL in etcd's `--wal-dir` was replaced, too.
+    pub has_wal_dir: bool,
 }
 
 fn etcd_member(state: &State, node: MemberId, listed: Option<&Member>) -> EtcdMember {
@@ -80,6 +83,14 @@ pub async fn hand_back(path: &Path, is_forced: bool) -> Result<HandedBack, Recov
              the leader's directory. Add the other members to etcd afterwards",
         ));
     }
+    let wal = EtcdWal::read(path).and_then(|wal| wal.map(EtcdWal::check).transpose());
+    let wal = wal.map_err(|error| {
+        rejected(&format!(
+            "cannot replace etcd's separate WAL: {error}. Run this command with the replica's paths, or delete {} \
+             and start etcd without --wal-dir afterwards",
+            path.join(etcd_wal::FILE).display()
+        ))
+    })?;
     let listed = members
         .iter()
         .find(|(id, _)| *id == own.node_id)
@@ -117,17 +128,18 @@ pub async fn hand_back(path: &Path, is_forced: bool) -> Result<HandedBack, Recov
     remove_if_present(&scratch)?;
     let (head, has_auth) = written.map_err(|error| RecoveryError::Restore(error.into()))??;
     let old_files = path.join(format!("before-hand-back-{}", own.cluster_id));
-    install(path, &staging, &old_files)?;
+    install(path, &staging, &old_files, wal.as_ref())?;
     Ok(HandedBack {
         keys: head.keys,
         leases: head.leases,
         revision: head.revision,
         has_auth,
         old_files,
+        has_wal_dir: wal.is_some(),
     })
 }
 
-fn install(path: &Path, staging: &Path, old_files: &Path) -> io::Result<()> {
+fn install(path: &Path, staging: &Path, old_files: &Path, wal: Option<&EtcdWal>) -> io::Result<()> {
     DirBuilder::new()
         .recursive(true)
         .mode(0o700)
@@ -144,12 +156,16 @@ fn install(path: &Path, staging: &Path, old_files: &Path) -> io::Result<()> {
         false => Ok(()),
     };
     etcd_guard::block_etcd(path);
+    if let Some(wal) = wal {
+        wal.replace(&staging.join(WAL), &old_files.join(WAL))?;
+    }
     move_aside(MEMBER)?;
     fs::rename(staging, path.join(MEMBER))?;
     File::open(path)?.sync_all()?;
     etcd_guard::remove(path)?;
     // The identity goes last: while it is there, Quorate reports both kinds of data instead of taking over.
     swap::MEMBER.into_iter().rev().try_for_each(move_aside)?;
+    move_aside(etcd_wal::FILE)?;
     File::open(old_files)?.sync_all()?;
     File::open(path)?.sync_all()
 }

@@ -13,6 +13,7 @@ use quorate_raft_store::DataDir;
 use quorate_replica::machine::EtcdRows;
 use quorate_rpc::with_causes;
 
+use super::etcd_wal::EtcdWal;
 use super::recovery::{FORCED, swap};
 use crate::config::{Config, Url};
 use crate::replica::etcd_guard;
@@ -37,7 +38,11 @@ pub async fn take_over(config: &Config, wal_dir: Option<&Path>) -> Result<(), Ta
     let directory = config.data_dir.clone();
     Box::pin(run(config, wal_dir))
         .await
-        .map_err(|problem| TakeoverError { directory, problem })
+        .map_err(|problem| TakeoverError { directory, problem })?;
+    if let Some(Err(error)) = wal_dir.map(|it| EtcdWal::record(&config.data_dir, it)) {
+        tracing::warn!(%error, "cannot record --wal-dir, so a hand-back will not replace etcd's WAL");
+    }
+    Ok(())
 }
 
 async fn run(config: &Config, wal_dir: Option<&Path>) -> Result<(), String> {

@@ -24,6 +24,7 @@ pub(super) async fn run(directory: &Path, is_forced: bool) -> Result<CommandOutp
         revision,
         has_auth,
         old_files,
+        has_wal_dir,
     } = hand_back(directory, is_forced)
         .await
         .map_err(CliError::failed)?;
@@ -31,9 +32,10 @@ pub(super) async fn run(directory: &Path, is_forced: bool) -> Result<CommandOutp
         true => "authentication is enabled",
         false => "authentication is disabled, and Quorate's tokens do not apply to etcd",
     };
+    let with = if has_wal_dir { "with its" } else { "without" };
     let text = format!(
         "{} now has etcd's data: {keys} keys and {leases} leases at revision {revision}; \
-         {access}\nstart etcd on it as a single member, without --wal-dir. The old files are in {}",
+         {access}\nstart etcd on it as a single member, {with} --wal-dir. The old files are in {}",
         directory.display(),
         old_files.display()
     );

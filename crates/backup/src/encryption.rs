@@ -122,7 +122,7 @@ impl Encryption {
     }
 
     /// The ID of the key that encrypts; empty without keys.
-    pub(crate) fn key_id(&self) -> &str {
+    pub fn key_id(&self) -> &str {
         self.keys.first().map_or("", |key| &key.id)
     }
 

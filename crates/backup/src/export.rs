@@ -67,6 +67,7 @@ impl Backup {
         let first = SaveSnapshotResponse {
             bytes_estimate: read.bytes,
             stale_as_of_ms: if is_current { 0 } else { created_ms },
+            has_backup_key: self.settings().snapshot.encryption_key_file.is_some(),
             ..Default::default()
         };
         let frames = read.frames.map(|frame| match frame {

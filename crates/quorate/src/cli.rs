@@ -370,6 +370,8 @@ pub(crate) fn parse(words: &[OsString], release: Release) -> Args {
             .exit();
     }
     let mut args = Args::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
+    args.global.has_default_endpoint =
+        matches.value_source("endpoints") == Some(ValueSource::DefaultValue);
     args.global.etcdctl.has_user = matches.value_source("user") == Some(ValueSource::CommandLine);
     if args.global.etcdctl.password.is_some() && args.global.user.is_none() {
         let problem = "--password requires --user";

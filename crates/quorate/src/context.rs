@@ -34,6 +34,9 @@ pub struct Global {
         value_name = "HOST:PORT,…"
     )]
     pub(crate) endpoints: Vec<String>,
+    /// Neither an option nor a variable names the endpoints.
+    #[arg(skip)]
+    pub(crate) has_default_endpoint: bool,
     /// Output format
     #[arg(
         short,
@@ -94,6 +97,7 @@ pub struct Global {
 #[derive(Clone, Debug)]
 pub struct Context {
     endpoints: Vec<String>,
+    has_default_endpoint: bool,
     /// The option that names the endpoints.
     option: &'static str,
     timeout: Duration,
@@ -213,6 +217,7 @@ impl Context {
                 })
             }),
             etcdctl: global.etcdctl.clone(),
+            has_default_endpoint: global.has_default_endpoint,
             wants_tls: given.iter().any(|text| text.starts_with("https://")),
             ..Self::for_endpoints(endpoints, Duration::from_secs(global.timeout))
         }
@@ -222,6 +227,7 @@ impl Context {
     pub fn for_endpoints(endpoints: Vec<String>, timeout: Duration) -> Self {
         Self {
             endpoints,
+            has_default_endpoint: false,
             option: "--endpoints",
             timeout,
             tls: TlsFiles::default(),
@@ -258,6 +264,14 @@ impl Context {
         Self {
             endpoints,
             ..self.clone()
+        }
+    }
+
+    /// The same with another default endpoint.
+    pub(crate) fn with_default_endpoint(&self, endpoint: String) -> Self {
+        match self.has_default_endpoint {
+            true => self.with_endpoints(vec![endpoint]),
+            false => self.clone(),
         }
     }
 

@@ -39,12 +39,27 @@ pub(crate) struct Args {
     access: access::Args,
 }
 
+#[derive(serde::Serialize)]
+struct Saved {
+    #[serde(flatten)]
+    view: SnapshotView,
+    encrypted: bool,
+}
+
 pub(super) async fn run(
     context: &Context,
     args: Args,
     options: &BTreeSet<OsString>,
 ) -> Result<CommandOutput, CliError> {
-    let target = Target::at(&args.file, args.access.load(options)?).await?;
+    let access = args.access.load(options)?;
+    let encrypted = !access.keys.key_id().is_empty();
+    let shared_port = access
+        .config
+        .etcd_addr()
+        .filter(|_| access.config.etcd_client_api);
+    let context =
+        context.with_default_endpoint(shared_port.unwrap_or_else(|| access.config.client_addr()));
+    let target = Target::at(&args.file, access).await?;
     let client = context.client()?;
     let cancel = shutdown::token(false)?;
     let Source {
@@ -75,13 +90,27 @@ pub(super) async fn run(
     if first.stale_as_of_ms != 0 {
         warn_of_stale_state(&replica, first.stale_as_of_ms);
     }
+    if first.has_backup_key && !encrypted {
+        quorate_runtime::stderr::tell!(
+            "warning: the cluster encrypts its backups, but this snapshot is not encrypted; to encrypt it, save it \
+             again with a replica's --config, or with --encryption-key-file"
+        );
+    }
+    let encryption = if encrypted {
+        "encrypted"
+    } else {
+        "not encrypted"
+    };
     let view = SnapshotView::new(target.place(), bytes, &receiver.finish()?, None);
-    let text = format!("saved from {replica}\n\n{}", view.text());
+    let text = format!(
+        "saved from {replica}\nthe snapshot is {encryption}\n\n{}",
+        view.text()
+    );
     if matches!(target, Target::Stdout(_)) {
         quorate_runtime::stderr::tell!("{text}");
         return Ok(CommandOutput::silent());
     }
-    CommandOutput::new(&view, text)
+    CommandOutput::new(&Saved { view, encrypted }, text)
 }
 
 /// A replica that has begun to send its state.

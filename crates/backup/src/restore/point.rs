@@ -181,7 +181,7 @@ impl Reader<'_> {
     /// The error for an ambiguous time. Its choices are the states at which the clock passed that time, and those at
     /// which it was set back.
     async fn ambiguous(&self, ms: u64) -> Result<Unrestorable, BackupRestoreError> {
-        let mut found: Vec<(u64, String)> = Vec::new();
+        let mut found: Vec<(Position, String)> = Vec::new();
         for window in self.cluster.windows() {
             let starts = [window.from.ms]
                 .into_iter()
@@ -197,7 +197,7 @@ impl Reader<'_> {
                     ms: self.time_of(window, index).await?,
                 };
                 found.push((
-                    index,
+                    state,
                     format!(
                         "the state at {state}, after which the clock advanced to {}",
                         time(name.end_ms)
@@ -218,14 +218,17 @@ impl Reader<'_> {
         found.extend(steps.take(CHOICES_MAX).map(|pair| {
             let (state, next) = (pair[0], time(pair[1].ms));
             (
-                state.index,
+                state,
                 format!("the state at {state}, after which the clock went back to {next}"),
             )
         }));
-        found.sort();
-        let choices = found.into_iter().map(|(index, description)| Choice {
+        found.sort_by_key(|(state, _)| (state.ms.abs_diff(ms), state.index));
+        if let Some((_, description)) = found.first_mut() {
+            description.push_str(" (nearest to the requested time)");
+        }
+        let choices = found.into_iter().map(|(state, description)| Choice {
             cluster_id: self.cluster.id.clone(),
-            until: Until::Index(index),
+            until: Until::Index(state.index),
             description,
         });
         Ok(Unrestorable {

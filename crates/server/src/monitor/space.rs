@@ -18,6 +18,8 @@ const INTERVAL: Duration = Duration::from_secs(2);
 const REWRITE_PAUSE: Duration = Duration::from_secs(60);
 /// Smaller amounts of deleted keys are left to RocksDB.
 const FREED_BYTES_MIN: u64 = 1 << 20;
+/// The same for deleted keys that are only inferred from the size on disk, which includes the write buffers.
+const UNSEEN_BYTES_MIN: u64 = 8 << 20;
 /// A snapshot is replaced once it exceeds 1.5 times the size of the state by this many bytes.
 const SNAPSHOT_EXCESS_BYTES: u64 = 8 << 20;
 /// Free disk space that a flush and a new snapshot need.
@@ -40,6 +42,8 @@ const SEGMENT_CACHE_BYTES: u64 = 1 << 10;
 pub(super) struct Reclaimed {
     /// The peak size of the keys and their history since the last rewrite.
     peak_bytes: u64,
+    /// By how much the state on disk exceeded the keys and their history after the last rewrite.
+    overhead_bytes: u64,
     /// The time of the last rewrite, and the revision up to which history had been deleted by then.
     last: Option<(Instant, i64)>,
     /// The log index up to which entries are to be purged, and when.
@@ -51,6 +55,21 @@ fn held_bytes(head: &Head) -> u64 {
 }
 
 impl Reclaimed {
+    /// Updates the peak. Keys that were written and compacted between two calls, or before the start, show only in the
+    /// size on disk.
+    fn observe(&mut self, head: &Head, disk_bytes: u64) {
+        let held = held_bytes(head);
+        let stored = disk_bytes.saturating_sub(self.overhead_bytes);
+        let was_compacted = head.trimmed > self.last.map_or(0, |(_, trimmed)| trimmed);
+        let is_bloated = stored.saturating_sub(held) >= UNSEEN_BYTES_MIN.max(disk_bytes / 2);
+        let size = if was_compacted && is_bloated {
+            stored
+        } else {
+            held
+        };
+        self.peak_bytes = self.peak_bytes.max(size);
+    }
+
     /// Whether a rewrite is worth its cost, which grows with the bytes that remain.
     fn is_due(&self, head: &Head, has_disk_space: bool) -> bool {
         let freed = self.peak_bytes.saturating_sub(held_bytes(head));
@@ -77,6 +96,7 @@ impl Reclaimed {
             );
         }
         (self.peak_bytes, self.last) = (held_bytes(head), Some((Instant::now(), head.trimmed)));
+        self.overhead_bytes = store.disk_bytes().saturating_sub(held_bytes(head));
         let is_long = replica
             .log()
             .stats()
@@ -204,7 +224,7 @@ pub(super) async fn watch(monitor: &Monitor, replica: &Replica) -> Infallible {
             .store()
             .resize_cache(usize::try_from(cache_bytes).unwrap_or(usize::MAX));
 
-        reclaimed.peak_bytes = reclaimed.peak_bytes.max(held_bytes(&head));
+        reclaimed.observe(&head, consensus.store().disk_bytes());
         if reclaimed.is_due(&head, replica.health().has_disk_space()) {
             reclaimed.rewrite(replica, &head).await;
         }
@@ -223,5 +243,28 @@ pub(super) async fn watch(monitor: &Monitor, replica: &Replica) -> Infallible {
         {
             reclaimed.purge = None;
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn keys_that_came_and_went_between_two_checks_are_reclaimed() {
+        let is_due = |compacted, live_bytes| {
+            let head = Head {
+                compacted,
+                trimmed: compacted,
+                live_bytes,
+                ..Head::default()
+            };
+            let mut reclaimed = Reclaimed::default();
+            reclaimed.observe(&head, 24 << 20);
+            reclaimed.is_due(&head, true)
+        };
+        assert!(is_due(27, 5));
+        assert!(!is_due(27, 20 << 20));
+        assert!(!is_due(0, 5));
     }
 }

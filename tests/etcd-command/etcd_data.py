@@ -52,6 +52,23 @@ def own_directory(programs, directory):
     return "etcd starts on a directory that Quorate has created only after the hand-back, and then has the keys"
 
 
+def separate_wal(programs, directory):
+    with Nodes(programs, directory) as nodes:
+        node = nodes.one("single")
+        node.flags["wal-dir"] = str(Path(directory, "wal"))
+        node.serve(programs.etcd)
+        fill(node)
+        node.stop()
+        node.serve(programs.symlink)
+        node.ctl("put", "a", "after the takeover")
+        written = node.keys()
+        node.stop()
+        output(*node.hand_back())
+        node.serve(programs.etcd)
+        check_keys([node], written)
+    return "after a hand-back, etcd starts with its old --wal-dir, and has the current values"
+
+
 def restored(programs, directory):
     snapshot = str(Path(directory, "snapshot.db"))
     with Nodes(programs, directory) as nodes:

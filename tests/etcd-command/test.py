@@ -4,7 +4,7 @@ import os
 import time
 
 from clusters import static_cluster, tls_cluster, wrong_password
-from etcd_data import larger_cluster, own_directory, restored, unclean_stop
+from etcd_data import larger_cluster, own_directory, restored, separate_wal, unclean_stop
 from flags import flags
 from listeners import auto_tls, cipher_suites, client_certificates, mixed_urls
 from membership import membership
@@ -14,7 +14,7 @@ from swap import swap
 
 STARTING = (flags, static_cluster, tls_cluster, wrong_password, membership, readiness)
 LISTENING = (auto_tls, client_certificates, cipher_suites, mixed_urls)
-SWAPPING = (own_directory, restored, unclean_stop, larger_cluster, swap)
+SWAPPING = (own_directory, restored, separate_wal, unclean_stop, larger_cluster, swap)
 PARTS = {part.__name__: part for part in (*STARTING, *LISTENING, *SWAPPING)}
 
 

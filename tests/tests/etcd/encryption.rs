@@ -3,7 +3,7 @@
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
-use quorate_tests::cluster::{Cluster, Options, until};
+use quorate_tests::cluster::{Cluster, Options, run, until};
 
 use super::client::{keys, put};
 use super::target::{Target, alarm, backed_up, failure, no_alarm, offline, restart, says, status};
@@ -37,8 +37,19 @@ async fn files_are_encrypted_and_private_and_a_wrong_key_is_a_clear_error() {
     assert_eq!(status(&cluster).await["backup"]["encrypted"], true);
     let saved = target.0.path().join("saved.snapshot");
     let save = ["snapshot", "save", saved.to_str().unwrap()];
+    // Without --endpoints, the settings name the cluster.
+    let address = format!("quorate.listen.client={}", cluster.ports(0).client);
+    let plain = run(&[&save[..], &["--set", &address]].concat(), &[]).await;
+    says(
+        &String::from_utf8_lossy(&plain.stdout),
+        &["is not encrypted"],
+    );
+    says(
+        &String::from_utf8_lossy(&plain.stderr),
+        &["warning", "--encryption-key-file"],
+    );
     let save = [&save[..], &["--encryption-key-file", &key]].concat();
-    cluster.json(&save).await;
+    assert_eq!(cluster.json(&save).await["encrypted"], true);
     assert_eq!(mode(&cluster.replica_folder(0)), 0o700);
     drop(cluster);
     for file in [target.files("snapshot"), target.files("piece")].concat() {

@@ -5,6 +5,7 @@
 mod archive;
 mod backup_status;
 mod client;
+mod copies;
 mod crowds;
 mod encryption;
 mod gateway;

@@ -8,11 +8,11 @@ use serde_json::Value;
 use super::client::{keys, put};
 use super::target::{Target, backed_up, failure, no_alarm, offline, says};
 
-fn directory(cluster: &Cluster, replica: usize) -> String {
+pub fn directory(cluster: &Cluster, replica: usize) -> String {
     cluster.replica_folder(replica).display().to_string()
 }
 
-async fn recover(cluster: &Cluster, replica: usize, more: &[&str]) -> Value {
+pub async fn recover(cluster: &Cluster, replica: usize, more: &[&str]) -> Value {
     offline(
         &[
             &["recover", "--data-dir", &directory(cluster, replica)],
@@ -30,7 +30,7 @@ async fn new_id(cluster: &Cluster) -> i64 {
     allocated.unwrap().into_inner().first
 }
 
-async fn kill_all(cluster: &mut Cluster) {
+pub async fn kill_all(cluster: &mut Cluster) {
     for replica in 0..3 {
         cluster.kill_replica(replica).await;
     }
@@ -66,17 +66,22 @@ async fn a_survivor_keeps_its_writes_and_the_lost_members_cannot_rejoin() {
     assert!(new_id(&cluster).await > id + 1000);
 
     cluster.start_replica(1);
-    until("the old member responds", async || cluster.status(1).await).await;
+    cluster.start_replica(2);
+    for replica in [1, 2] {
+        assert!(!cluster.replica(replica).end().await.unwrap().success());
+        let successor = recovered["cluster_id"].as_str().unwrap();
+        says(
+            &cluster.replica_log(replica),
+            &["was replaced by cluster", successor],
+        );
+    }
     let add = async |cluster: &Cluster, replica| {
         let (ports, own) = (cluster.ports(replica), cluster.ports(0).client.to_string());
         let member = format!("{}={}", ports.peer, ports.client);
         let add = ["member", "add", &member, "--endpoints", &own];
         cluster.cli(&add).await
     };
-    let rejected = add(&cluster, 1).await;
-    assert_eq!(rejected.status.code(), Some(1), "{rejected:?}");
     for replica in [1, 2] {
-        cluster.kill_replica(replica).await;
         std::fs::remove_dir_all(cluster.replica_folder(replica)).unwrap();
         cluster.start_replica(replica);
         until("it responds", async || cluster.status(replica).await).await;

@@ -94,7 +94,7 @@ const FSYNC: &str = "Quorate always syncs its log";
 pub static FLAGS: &[Flag] = &[
     mapped("--name", "`quorate.name`"),
     mapped("--data-dir", "`quorate.dataDir`; etcd's data in it is taken over"),
-    mapped("--wal-dir", "read only for a takeover; Quorate's log is in the data directory"),
+    mapped("--wal-dir", "only for a takeover and a hand-back; Quorate's log is in the data directory"),
     mapped("--config-file", "read as in etcd: it replaces etcd's flags and variables"),
     mapped("--listen-client-urls", "`quorate.listen.etcd` or `etcdUrls`, with `quorate.etcd.clientApi`; each URL has its own scheme: http, https, unix or unixs"),
     mapped("--listen-client-http-urls", "further client URLs; all client URLs serve both gRPC and HTTP"),

@@ -119,8 +119,21 @@ pub trait Engine: Send + Sync {
     /// Gives the space of a deleted range back, in the background.
     fn compact_range(&self, from: Vec<u8>, to: Vec<u8>);
 
-    /// Rewrites the tables of a range without its deleted rows, and returns when that is done.
-    fn rewrite_range(&self, _from: &[u8], _to: &[u8]) {}
+    /// Rewrites the first tables of a range without its deleted rows, as many as fit the free space. Returns where the
+    /// next call continues, or `None` at the end. Blob files without live values are deleted, and none is copied.
+    fn rewrite_tables(&self, _from: &[u8], _to: &[u8]) -> io::Result<Option<Vec<u8>>> {
+        Ok(None)
+    }
+
+    /// Starts to rewrite the blob files in the background, if that frees much.
+    fn sweep_blobs(&self) -> io::Result<()> {
+        Ok(())
+    }
+
+    /// While that lasts, the number of the oldest blob file, which grows with each step.
+    fn sweep_position(&self) -> io::Result<Option<u64>> {
+        Ok(None)
+    }
 
     /// Starts to write the newest format, after its volume was upgraded.
     fn upgrade(&self) -> io::Result<()> {

@@ -7,9 +7,11 @@ use std::process::Command;
 
 use nix::sys::statvfs::statvfs;
 use quorate_rpc::Retry;
+use quorate_rpc::proto::etcd::{self as api, kv_client::KvClient, request_op::Request};
 use quorate_rpc::proto::quorate::meta::PutRequest;
 use quorate_rpc::proto::quorate::meta::meta_client::MetaClient;
 use quorate_tests::cluster::{Cluster, Options, until};
+use rand::RngExt;
 
 /// Size of a replica's disk: room for its databases, the reserve and the limits below.
 const SIZE_MIB: u32 = 192;
@@ -18,10 +20,10 @@ const SIZE_MIB: u32 = 192;
 struct SmallDisk(PathBuf);
 
 impl SmallDisk {
-    fn mount(folder: &Path) -> Self {
+    fn mount(folder: &Path, size_mib: u32) -> Self {
         std::fs::create_dir_all(folder).unwrap();
         let mounted = Command::new("mount")
-            .args(["-t", "tmpfs", "-o", &format!("size={SIZE_MIB}m"), "tmpfs"])
+            .args(["-t", "tmpfs", "-o", &format!("size={size_mib}m"), "tmpfs"])
             .arg(folder)
             .output();
         match mounted {
@@ -76,7 +78,7 @@ fn options() -> Options {
 async fn start(options: Options) -> (Cluster, Vec<SmallDisk>) {
     let mut cluster = Cluster::prepare(options);
     let disks: Vec<SmallDisk> = (0..3)
-        .map(|index| SmallDisk::mount(&cluster.replica_folder(index)))
+        .map(|index| SmallDisk::mount(&cluster.replica_folder(index), SIZE_MIB))
         .collect();
     for index in 0..3 {
         cluster.start_replica(index);
@@ -274,4 +276,110 @@ async fn deleting_keys_and_compacting_ends_a_full_disk() {
     }
     until("writes work", async || put(0).await.ok()).await;
     end(cluster, disks).await;
+}
+
+/// Fills a disk, deletes the keys under `gone/`, and requires most of their space back.
+async fn recovers(value_bytes: usize, is_kept: fn(usize) -> bool) {
+    let options = Options::new(1, 0)
+        .set("quorate.disk.reserve", "32MB")
+        .set("quorate.disk.readOnlyBelow", "96MB")
+        .set("quorate.disk.alarmClearsAt", "112MB");
+    let mut cluster = Cluster::prepare(options);
+    let disk = SmallDisk::mount(&cluster.replica_folder(0), 576);
+    cluster.start_replica(0);
+    cluster.form().await;
+    cluster.serves().await;
+    let mut kv = KvClient::connect(format!("http://{}", cluster.etcd_endpoints()[0]))
+        .await
+        .unwrap();
+    // Longer than a block, so that nothing compresses.
+    let noise: bytes::Bytes = (0..200_000).map(|_| rand::rng().random::<u8>()).collect();
+    let (mut batch, mut gone) = (0, 0);
+    let log_bytes = || {
+        let files = std::fs::read_dir(disk.0.join("log")).unwrap();
+        files
+            .filter_map(|it| Some(it.ok()?.metadata().ok()?.len()))
+            .sum::<u64>()
+    };
+    loop {
+        let prefix = if is_kept(batch) { "kept" } else { "gone" };
+        let put = |(at, value)| api::RequestOp {
+            request: Some(Request::RequestPut(api::PutRequest {
+                key: format!("{prefix}/{batch}/{at}").into(),
+                value: noise.slice_ref(value),
+                ..Default::default()
+            })),
+        };
+        let success = noise.chunks(value_bytes).enumerate().map(put).collect();
+        match kv
+            .txn(api::TxnRequest {
+                success,
+                ..Default::default()
+            })
+            .await
+        {
+            Ok(_) => (batch, gone) = (batch + 1, gone + usize::from(!is_kept(batch))),
+            Err(error) => {
+                assert!(error.message().contains("space exceeded"), "{error}");
+                if log_bytes() < 64 << 20 {
+                    break;
+                }
+                alarm(&cluster, 0, "read-only", false).await;
+            }
+        }
+    }
+    let free = || {
+        statvfs(&disk.0)
+            .map(|it| (it.blocks_available() * it.fragment_size()) as usize)
+            .unwrap()
+    };
+    assert!(
+        (batch - gone) * noise.len() > 2 * free() && gone > 300,
+        "{batch} {gone} {}",
+        free()
+    );
+    let goal = free() + gone * noise.len() * 2 / 3;
+    let all = api::DeleteRangeRequest {
+        key: "gone/".into(),
+        range_end: "gone0".into(),
+        ..Default::default()
+    };
+    let revision = kv
+        .delete_range(all)
+        .await
+        .unwrap()
+        .into_inner()
+        .header
+        .unwrap()
+        .revision;
+    kv.compact(api::CompactionRequest {
+        revision,
+        physical: true,
+    })
+    .await
+    .unwrap();
+    until("the space is free", async || (free() >= goal).then_some(())).await;
+    alarm(&cluster, 0, "read-only", false).await;
+    cluster.put("after", "1").await;
+    assert!(!cluster.replica_log(0).contains("released the disk reserve"));
+    cluster.is_equal_everywhere().await;
+    cluster.kill_replica(0).await;
+}
+
+#[tokio::test]
+#[ignore = "mounts a file system, which needs root"]
+async fn a_full_disk_recovers_from_large_values_that_came_last() {
+    recovers(100_000, |batch| batch < 1200).await;
+}
+
+#[tokio::test]
+#[ignore = "mounts a file system, which needs root"]
+async fn a_full_disk_recovers_from_large_values_among_live_ones() {
+    recovers(100_000, |batch| batch % 3 > 0).await;
+}
+
+#[tokio::test]
+#[ignore = "mounts a file system, which needs root"]
+async fn a_full_disk_recovers_from_small_values_among_live_ones() {
+    recovers(1_600, |batch| batch % 3 > 0).await;
 }

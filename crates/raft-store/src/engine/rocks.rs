@@ -7,6 +7,7 @@
 //! a limit. Apply waits before it locks the state, so that reads continue.
 
 mod blobs;
+pub(crate) mod files;
 mod upkeep;
 
 use std::fs::{self, File};
@@ -541,16 +542,33 @@ impl Engine for RocksEngine {
         }
     }
 
-    fn rewrite_range(&self, from: &[u8], to: &[u8]) {
+    fn rewrite_tables(&self, from: &[u8], to: &[u8]) -> io::Result<Option<Vec<u8>>> {
+        let tables = self.db.live_files().map_err(failed)?.into_iter();
+        let tables = tables.filter_map(|table| {
+            let (first, last) = table.start_key.zip(table.end_key)?;
+            (*first < *to && *last >= *from).then_some((last, table.size as u64))
+        });
+        let mut tables: Vec<(Vec<u8>, u64)> = tables.collect();
+        tables.sort_unstable();
+        let sizes = tables.iter().map(|(_, size)| *size);
+        let last = match files::step(sizes, u64::MAX, files::free_bytes(&self.root)?) {
+            all if all == tables.len() => to,
+            0 => return Err(io::ErrorKind::StorageFull.into()),
+            count => to.min(&tables[count - 1].0),
+        };
         let mut options = CompactOptions::default();
         options.set_exclusive_manual_compaction(false);
         options.set_bottommost_level_compaction(BottommostLevelCompaction::ForceOptimized);
-        let compact = || self.db.compact_range_opt(Some(from), Some(to), &options);
-        compact();
-        // Only now does RocksDB know which blobs are garbage.
-        if let Some(upkeep) = self.upkeep.get() {
-            upkeep.rewrite_blobs(compact);
-        }
+        self.db.compact_range_opt(Some(from), Some(last), &options);
+        Ok((last < to).then(|| [last, &[0]].concat()))
+    }
+
+    fn sweep_blobs(&self) -> io::Result<()> {
+        self.upkeep.get().map_or(Ok(()), Upkeep::sweep)
+    }
+
+    fn sweep_position(&self) -> io::Result<Option<u64>> {
+        self.upkeep.get().map_or(Ok(None), Upkeep::sweep_position)
     }
 
     fn upgrade(&self) -> io::Result<()> {

@@ -133,12 +133,24 @@ impl StateShared {
 
     /// Makes a snapshot of the live state and keeps it as the newest; `apply` goes on meanwhile.
     fn build(&self) -> io::Result<SnapshotData> {
+        self.build_unless(|newest, built| newest >= built)
+    }
+
+    /// Like [`build`](Self::build), and also replaces a snapshot of the same entry, which may have other files.
+    pub(super) fn rebuild(&self) -> io::Result<()> {
+        self.build_unless(|newest, built| newest > built).map(drop)
+    }
+
+    fn build_unless(
+        &self,
+        keeps: fn(Option<LogId>, Option<LogId>) -> bool,
+    ) -> io::Result<SnapshotData> {
         let checkpoint = self.checkpoint()?;
         let mut newest = hold(&self.newest);
         let unreadable = newest.as_ref().is_some_and(is_unreadable);
         if let Some(newest) = newest.as_ref()
             && !unreadable
-            && newest.meta().last_log_id >= checkpoint.meta().last_log_id
+            && keeps(newest.meta().last_log_id, checkpoint.meta().last_log_id)
         {
             // Built or installed by someone else since.
             return Ok(newest.clone());
@@ -147,7 +159,11 @@ impl StateShared {
         let building = checkpoint.database().name().to_owned();
         checkpoint.database().set_discarded(false);
         drop(checkpoint);
-        let name = snapshot_name(applied.log_id.as_ref());
+        let mut name = snapshot_name(applied.log_id.as_ref());
+        // A transfer may still read the snapshot that has this name.
+        while !unreadable && self.volume.exists(&name)? {
+            name.insert("snapshots/".len(), '0');
+        }
         self.volume.remove(&name)?;
         self.volume.rename(&building, &name)?;
         let data = SnapshotData::new(Database::open_read(&self.volume, name)?, applied);

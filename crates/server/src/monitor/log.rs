@@ -1,6 +1,6 @@
 //! Enforces the size limit of the Raft log. openraft counts only entries and keeps those that a slow follower may need;
-//! here a follower that is too far behind gets a snapshot instead. When the disk is nearly full, all entries covered by
-//! a snapshot are purged.
+//! here a follower that is too far behind gets a snapshot instead. When the disk is nearly full, most entries covered
+//! by a snapshot are purged.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -9,6 +9,8 @@ use super::{Host, Replica};
 use crate::metrics;
 
 const INTERVAL: Duration = Duration::from_secs(1);
+/// A leader's limit on a nearly full disk. A follower on such a disk rejects snapshots, so it needs the log.
+const LOW_DISK_BYTES: u64 = 2 << 20;
 
 pub(super) async fn watch(host: &Host, replica: &Replica) -> Infallible {
     let limit = host.config().raft.log_bytes;
@@ -26,6 +28,7 @@ pub(super) async fn watch(host: &Host, replica: &Replica) -> Infallible {
             has_disk_space,
             consensus.store().transfers().is_catching_up(),
         ) {
+            (false, _) if consensus.leading_term().is_some() => limit.min(LOW_DISK_BYTES),
             (false, _) => 0,
             // A large snapshot takes minutes. If the entries after it were purged meanwhile, the receiver would need
             // another one, and never catch up.

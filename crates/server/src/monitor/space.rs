@@ -4,6 +4,7 @@
 //! retains, and the log entries that wrote them.
 
 use std::convert::Infallible;
+use std::io;
 use std::time::Duration;
 
 use quorate_etcd::log::Head;
@@ -20,16 +21,16 @@ const REWRITE_PAUSE: Duration = Duration::from_secs(60);
 const FREED_BYTES_MIN: u64 = 1 << 20;
 /// The same for deleted keys that are only inferred from the size on disk, which includes the write buffers.
 const UNSEEN_BYTES_MIN: u64 = 8 << 20;
-/// A snapshot is replaced once it exceeds 1.5 times the size of the state by this many bytes.
-const SNAPSHOT_EXCESS_BYTES: u64 = 8 << 20;
+/// The minimum interval between rewrites on a nearly full disk.
+const URGENT_PAUSE: Duration = Duration::from_secs(4);
 /// Free disk space that a flush and a new snapshot need.
 const HEADROOM_BYTES: u64 = 16 << 20;
 /// The Raft log is purged down to this size after a rewrite.
 const LOG_KEPT_BYTES: u64 = 16 << 20;
 /// How long followers and the log archive have to read entries before they are purged.
 const PURGE_DELAY: Duration = Duration::from_secs(10);
-/// How long Defragment waits for history to be deleted, and for the new snapshot.
-const DEFRAGMENT_WAITS: [Duration; 2] = [Duration::from_secs(60), Duration::from_secs(5)];
+/// How long Defragment waits for history to be deleted.
+const DEFRAGMENT_WAIT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The smallest block cache.
 const CACHE_BYTES_MIN: u64 = 16 << 20;
@@ -60,9 +61,8 @@ impl Reclaimed {
     fn observe(&mut self, head: &Head, disk_bytes: u64) {
         let held = held_bytes(head);
         let stored = disk_bytes.saturating_sub(self.overhead_bytes);
-        let was_compacted = head.trimmed > self.last.map_or(0, |(_, trimmed)| trimmed);
         let is_bloated = stored.saturating_sub(held) >= UNSEEN_BYTES_MIN.max(disk_bytes / 2);
-        let size = if was_compacted && is_bloated {
+        let size = if self.was_compacted(head) && is_bloated {
             stored
         } else {
             held
@@ -73,30 +73,50 @@ impl Reclaimed {
     /// Whether a rewrite is worth its cost, which grows with the bytes that remain.
     fn is_due(&self, head: &Head, has_disk_space: bool) -> bool {
         let freed = self.peak_bytes.saturating_sub(held_bytes(head));
-        let is_cooled_down = self
-            .last
-            .is_none_or(|(at, _)| at.elapsed() >= REWRITE_PAUSE);
-        let is_worth = !has_disk_space || (is_cooled_down && freed >= self.peak_bytes / 4);
-        is_trimmed(head) && freed >= FREED_BYTES_MIN && is_worth
+        let has_paused = |pause| self.last.is_none_or(|(at, _)| at.elapsed() >= pause);
+        is_trimmed(head)
+            && match has_disk_space {
+                true => {
+                    freed >= FREED_BYTES_MIN.max(self.peak_bytes / 4) && has_paused(REWRITE_PAUSE)
+                }
+                // Overwritten keys, and those deleted before a restart, do not show in `freed`.
+                false if freed < FREED_BYTES_MIN => {
+                    self.was_compacted(head) && has_paused(REWRITE_PAUSE)
+                }
+                false => has_paused(URGENT_PAUSE),
+            }
     }
 
-    /// Rewrites the tables of keys. Returns false if the disk has no space for the copy.
-    async fn rewrite(&mut self, replica: &Replica, head: &Head) -> bool {
+    /// The revision up to which history had been deleted at the last rewrite that succeeded.
+    fn rewritten(&self) -> i64 {
+        self.last.map_or(0, |(_, trimmed)| trimmed)
+    }
+
+    fn was_compacted(&self, head: &Head) -> bool {
+        head.trimmed > self.rewritten()
+    }
+
+    /// Rewrites the tables of keys.
+    async fn rewrite(&mut self, replica: &Replica, head: &Head) -> io::Result<()> {
         let store = replica.consensus().store();
-        let copied = held_bytes(head).min(store.disk_bytes());
-        if replica.health().free_bytes() < copied.saturating_add(HEADROOM_BYTES) {
-            return false;
-        }
         let before = store.disk_bytes();
-        if store.defragment(ROWS).await.is_ok() {
-            tracing::info!(
-                before,
-                after = store.disk_bytes(),
-                "reclaimed the space of deleted keys"
-            );
+        if let Err(error) = store.defragment(ROWS).await {
+            tracing::warn!(%error, "failed to reclaim the space of deleted keys; will retry");
+            self.last = Some((Instant::now(), self.rewritten()));
+            return Err(error);
         }
+        tracing::info!(
+            before,
+            after = store.disk_bytes(),
+            "reclaimed the space of deleted keys"
+        );
         (self.peak_bytes, self.last) = (held_bytes(head), Some((Instant::now(), head.trimmed)));
         self.overhead_bytes = store.disk_bytes().saturating_sub(held_bytes(head));
+        self.schedule_purge(replica);
+        Ok(())
+    }
+
+    fn schedule_purge(&mut self, replica: &Replica) {
         let is_long = replica
             .log()
             .stats()
@@ -107,14 +127,7 @@ impl Reclaimed {
                 .min(replica.node().applied_index());
             self.purge = Some((index, Instant::now() + PURGE_DELAY));
         }
-        true
     }
-}
-
-/// Whether the newest snapshot keeps many files that the state has replaced.
-fn is_snapshot_wasteful(replica: &Replica) -> bool {
-    let store = replica.consensus().store();
-    store.snapshot_bytes() > store.disk_bytes() * 3 / 2 + SNAPSHOT_EXCESS_BYTES
 }
 
 /// Serves etcd's `Defragment`: immediately reclaims the disk space of all compacted history.
@@ -124,7 +137,6 @@ fn is_snapshot_wasteful(replica: &Replica) -> bool {
 pub(crate) async fn defragment(monitor: &Monitor) -> Result<(), Status> {
     let replica = monitor.host.member()?;
     let head = || replica.etcd().head().map_err(|error| error.to_grpc());
-    let [for_history, for_snapshot] = DEFRAGMENT_WAITS;
     let compacted = head()?.compacted;
     let deleted = async {
         while head().is_ok_and(|head| head.trimmed < compacted) {
@@ -132,27 +144,22 @@ pub(crate) async fn defragment(monitor: &Monitor) -> Result<(), Status> {
         }
     };
     let late = |_| Status::unavailable("compacted history is still being deleted; try again later");
-    timeout(for_history, deleted).await.map_err(late)?;
+    timeout(DEFRAGMENT_WAIT, deleted).await.map_err(late)?;
     let mut reclaimed = monitor.reclaimed.lock().await;
     let head = head()?;
     // Any client with read access may request this, so skip the rewrite if it would free nothing.
-    let has_freed = reclaimed
-        .last
-        .is_none_or(|(_, trimmed)| trimmed < head.trimmed);
-    if has_freed && !reclaimed.rewrite(replica, &head).await {
-        let problem =
-            "not enough disk space for a copy of the remaining keys; delete more keys and compact";
-        return Err(Status::resource_exhausted(problem));
+    if reclaimed.last.is_some() && !reclaimed.was_compacted(&head) {
+        return Ok(());
     }
-    let replaced = async {
-        while is_snapshot_wasteful(replica) {
-            replica.consensus().renew_snapshot().await;
-            sleep(POLL_INTERVAL).await;
-        }
-    };
-    // A snapshot that includes the last entry cannot be replaced until another is written, so a timeout is no error.
-    let _ = timeout(for_snapshot, replaced).await;
-    Ok(())
+    reclaimed
+        .rewrite(replica, &head)
+        .await
+        .map_err(|error| match error.kind() {
+            io::ErrorKind::StorageFull => Status::resource_exhausted(
+                "not enough disk space to rewrite a single file; free up 100 MiB on the disk",
+            ),
+            _ => Status::unavailable(error.to_string()),
+        })
 }
 
 /// A suffix for the `disk-low` message, if MVCC history is larger than the live keys.
@@ -193,7 +200,7 @@ async fn defragment_at_start(monitor: &Monitor, replica: &Replica, threshold: u6
     if freeable < threshold {
         tracing::info!(freeable, threshold, "Skipping defragmentation");
     } else {
-        monitor.reclaimed.lock().await.rewrite(replica, &head).await;
+        let _logged = monitor.reclaimed.lock().await.rewrite(replica, &head).await;
     }
 }
 
@@ -226,13 +233,16 @@ pub(super) async fn watch(monitor: &Monitor, replica: &Replica) -> Infallible {
 
         reclaimed.observe(&head, consensus.store().disk_bytes());
         if reclaimed.is_due(&head, replica.health().has_disk_space()) {
-            reclaimed.rewrite(replica, &head).await;
+            let _logged = reclaimed.rewrite(replica, &head).await;
+        }
+        if let Err(error) = consensus.store().trim_snapshot().await {
+            tracing::debug!(%error, "failed to replace the snapshot; will retry");
         }
         if replica.health().free_bytes() < HEADROOM_BYTES {
             continue;
         }
-        if is_snapshot_wasteful(replica) {
-            consensus.renew_snapshot().await;
+        if !replica.health().has_disk_space() && reclaimed.purge.is_none() {
+            reclaimed.schedule_purge(replica);
         }
         if let Some((index, at)) = reclaimed.purge
             && at <= Instant::now()

@@ -17,7 +17,7 @@ const FILE_BYTES: u64 = 48 << 20;
 /// Less garbage is not worth collecting.
 const GARBAGE_BYTES_MIN: u64 = 32 << 20;
 /// About how many bytes one compaction rewrites. Others wait for it.
-const STEP_BYTES: u64 = 64 << 20;
+pub(super) const STEP_BYTES: u64 = 64 << 20;
 /// A store with few large values flushes small files. More than this many are merged.
 const SMALL_FILES_MAX: u64 = 256;
 const SMALL_FILE_BYTES: u64 = 2 << 20;
@@ -40,8 +40,6 @@ pub(super) enum Collection {
     Off,
     /// RocksDB starts compactions that rewrite this fraction of the files, the oldest ones, again and again.
     Oldest(f64),
-    /// Compactions rewrite every blob that they meet.
-    All,
 }
 
 impl Collection {
@@ -49,7 +47,6 @@ impl Collection {
         let (fraction, threshold) = match self {
             Self::Off => (0.0, "1"),
             Self::Oldest(fraction) => (fraction, "0"),
-            Self::All => (1.0, "1"),
         };
         let is_enabled = (self != Self::Off).to_string();
         db.set_options(&[
@@ -79,24 +76,30 @@ impl BlobFiles {
         }
     }
 
-    /// What to do next. Collection starts when a third of the bytes is garbage, and stops at a quarter.
-    pub(super) fn plan(self, current: Collection) -> Collection {
+    /// Whether collection is worth it. It starts when a third of the bytes is garbage, and stops at a quarter.
+    pub(super) fn need_collection(self, current: Collection) -> bool {
         let (share, files_max) = match current {
             Collection::Off => (3, SMALL_FILES_MAX),
-            Collection::Oldest(_) | Collection::All => (4, SMALL_FILES_MAX / 2),
+            Collection::Oldest(_) => (4, SMALL_FILES_MAX / 2),
         };
         let is_wasteful = self.garbage_bytes >= GARBAGE_BYTES_MIN.max(self.bytes / share);
         let is_scattered = self.files > files_max + self.bytes / SMALL_FILE_BYTES;
-        if !is_wasteful && !is_scattered {
-            return Collection::Off;
-        }
-        // RocksDB rounds the number of files down, and none would be no progress.
-        let files = (self.files * STEP_BYTES / self.bytes.max(1)).max(2);
-        let fraction = (files as f64 / self.files.max(1) as f64).min(1.0);
+        is_wasteful || is_scattered
+    }
+
+    /// The collection that rewrites at most the oldest `count` files in one compaction.
+    pub(super) fn plan(self, count: usize, current: Collection) -> Collection {
+        let (count, files) = (count as f64, self.files.max(1) as f64);
         match current {
+            _ if count == 0.0 => Collection::Off,
             // Each change of an option writes a file.
-            Collection::Oldest(old) if (0.7..1.5).contains(&(old / fraction)) => current,
-            _ => Collection::Oldest(fraction),
+            Collection::Oldest(old)
+                if ((count / 2.0).max(1.0)..count + 1.0).contains(&(old * files)) =>
+            {
+                current
+            }
+            // RocksDB rounds the number of files down.
+            _ => Collection::Oldest(((count + 0.5) / files).min(1.0)),
         }
     }
 }
@@ -113,23 +116,34 @@ mod tests {
         }
     }
 
+    const ON: Collection = Collection::Oldest(0.5);
+
     #[test]
     fn garbage_is_collected_from_a_third_down_to_a_quarter() {
-        assert_eq!(files(32, 1024, 300).plan(Collection::Off), Collection::Off);
-        let started = files(32, 1024, 350).plan(Collection::Off);
-        assert_eq!(started, Collection::Oldest(1.0 / 16.0));
-        assert_eq!(files(30, 960, 250).plan(started), started);
-        assert_eq!(files(30, 960, 230).plan(started), Collection::Off);
-        assert_eq!(files(2, 40, 31).plan(Collection::Off), Collection::Off);
-        assert_eq!(files(0, 0, 0).plan(Collection::All), Collection::Off);
+        assert!(!files(32, 1024, 300).need_collection(Collection::Off));
+        assert!(files(32, 1024, 350).need_collection(Collection::Off));
+        assert!(files(30, 960, 250).need_collection(ON));
+        assert!(!files(30, 960, 230).need_collection(ON));
+        assert!(!files(2, 40, 31).need_collection(Collection::Off));
+        assert!(!files(0, 0, 0).need_collection(ON));
     }
 
     #[test]
     fn many_small_files_are_merged_and_many_large_ones_are_not() {
-        let small = files(400, 32, 0).plan(Collection::Off);
-        assert_eq!(small, Collection::Oldest(1.0));
-        assert_eq!(files(100, 32, 0).plan(small), Collection::Off);
-        let large = files(4000, 32_000, 0).plan(Collection::Off);
-        assert_eq!(large, Collection::Off);
+        assert!(files(400, 32, 0).need_collection(Collection::Off));
+        assert!(!files(100, 32, 0).need_collection(ON));
+        assert!(!files(4000, 32_000, 0).need_collection(Collection::Off));
+    }
+
+    #[test]
+    fn the_options_change_only_if_a_step_would_be_too_large_or_small() {
+        let started = files(32, 1024, 350).plan(2, Collection::Off);
+        assert_eq!(started, Collection::Oldest(2.5 / 32.0));
+        assert_eq!(files(30, 960, 250).plan(2, started), started);
+        assert_eq!(
+            files(30, 960, 250).plan(1, started),
+            Collection::Oldest(0.05)
+        );
+        assert_eq!(files(30, 960, 250).plan(0, started), Collection::Off);
     }
 }

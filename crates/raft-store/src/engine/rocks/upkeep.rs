@@ -6,14 +6,14 @@
 
 use std::io;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use rocksdb::{DB, FlushOptions, properties};
 
 use super::blobs::{self, BlobFiles, Collection};
-use super::failed;
+use super::{failed, files};
 
 /// How many times larger than [`Options::write_buffer_bytes`](crate::Options) a buffer of large values may be.
 const BUFFER_GROWTH: usize = 8;
@@ -22,8 +22,20 @@ const SMALL_ROW_BYTES: usize = 128;
 /// The thread is woken after this many rows, and after this time.
 const WAKE_ROWS: usize = 2048;
 const WAKE_INTERVAL: Duration = Duration::from_secs(1);
-/// A rewrite leaves blob files alone unless one in so many of their bytes is garbage.
-const REWRITE_SHARE: u64 = 10;
+/// While blob files are rewritten on a disk with less free space than this, it is measured at this interval.
+const TIGHT: (u64, Duration) = (4 << 30, Duration::from_millis(20));
+/// A sweep starts if the garbage is more than one in so many bytes of the blob files or of the free space, and leaves
+/// that share of it.
+const SWEEP_SHARE: u64 = 10;
+
+/// One pass of garbage collection over all blob files.
+#[derive(Clone, Copy)]
+struct Sweep {
+    /// The newest file at its start.
+    last_file: u64,
+    /// It ends early when only this much garbage is left.
+    garbage_bytes: u64,
+}
 
 /// The running thread. Dropping this stops it.
 pub(super) struct Upkeep {
@@ -35,8 +47,7 @@ pub(super) struct Upkeep {
 struct Shared {
     db: Arc<DB>,
     rows_max: u64,
-    /// Locked during a rewrite.
-    collection: Mutex<Collection>,
+    sweep: Mutex<Option<Sweep>>,
     is_stopped: AtomicBool,
 }
 
@@ -47,7 +58,7 @@ impl Upkeep {
         let shared = Arc::new(Shared {
             db,
             rows_max: (write_buffer_bytes / SMALL_ROW_BYTES) as u64,
-            collection: Mutex::new(Collection::Off),
+            sweep: Mutex::default(),
             is_stopped: AtomicBool::new(false),
         });
         let own = shared.clone();
@@ -70,24 +81,33 @@ impl Upkeep {
         }
     }
 
-    /// If there is much garbage, calls `compact` while compactions rewrite all blobs.
-    pub(super) fn rewrite_blobs(&self, compact: impl FnOnce()) {
-        let Shared { db, collection, .. } = &*self.shared;
-        let files = BlobFiles::of(db);
-        if files.garbage_bytes <= files.bytes / REWRITE_SHARE {
-            return;
+    /// Starts a sweep if there is much garbage. RocksDB knows only of garbage whose rows it has compacted.
+    pub(super) fn sweep(&self) -> io::Result<()> {
+        let db = &self.shared.db;
+        let BlobFiles {
+            bytes,
+            garbage_bytes,
+            ..
+        } = BlobFiles::of(db);
+        if garbage_bytes > bytes.min(files::free_bytes(db.path())?) / SWEEP_SHARE {
+            *self.shared.sweep() =
+                files::blob_files(db.path())?
+                    .last()
+                    .map(|(last_file, _)| Sweep {
+                        last_file: *last_file,
+                        garbage_bytes: garbage_bytes / SWEEP_SHARE,
+                    });
+            self.thread.iter().for_each(|it| it.thread().unpark());
         }
-        let mut current = collection.lock().unwrap_or_else(PoisonError::into_inner);
-        // After a failure, the thread corrects the options.
-        *current = Collection::All;
-        let rewritten = current.set(db).and_then(|()| {
-            compact();
-            Collection::Off.set(db)
-        });
-        match rewritten {
-            Ok(()) => *current = Collection::Off,
-            Err(error) => tracing::warn!(%error, "failed to rewrite the blob files"),
-        }
+        Ok(())
+    }
+
+    /// The number of the oldest blob file, unless the sweep is over.
+    pub(super) fn sweep_position(&self) -> io::Result<Option<u64>> {
+        let position = self.shared.sweep_position();
+        // RocksDB repeats the step until the thread has changed the options.
+        self.thread.iter().for_each(|it| it.thread().unpark());
+        position
     }
 }
 
@@ -104,15 +124,14 @@ impl Drop for Upkeep {
 
 impl Shared {
     fn run(&self) {
+        let mut collection = Collection::Off;
         while !self.is_stopped.load(Ordering::Acquire) {
+            let (flushed, collected) = (self.flush(), self.collect(&mut collection));
             // If the disk is full or has failed, the next write reports it.
-            for error in [self.flush(), self.collect()]
-                .into_iter()
-                .filter_map(Result::err)
-            {
+            thread::park_timeout(flushed.and(collected).unwrap_or_else(|error| {
                 tracing::debug!(%error, "maintenance of the state failed; will retry");
-            }
-            thread::park_timeout(WAKE_INTERVAL);
+                WAKE_INTERVAL
+            }));
         }
     }
 
@@ -128,15 +147,46 @@ impl Shared {
         self.db.flush_opt(&options).map_err(failed)
     }
 
-    fn collect(&self) -> io::Result<()> {
-        let Ok(mut current) = self.collection.try_lock() else {
-            return Ok(());
+    fn sweep(&self) -> MutexGuard<'_, Option<Sweep>> {
+        self.sweep.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn sweep_position(&self) -> io::Result<Option<u64>> {
+        let mut sweep = self.sweep();
+        let Some(Sweep {
+            last_file,
+            garbage_bytes,
+        }) = *sweep
+        else {
+            return Ok(None);
         };
-        let next = BlobFiles::of(&self.db).plan(*current);
+        let oldest = files::blob_files(self.db.path())?
+            .first()
+            .map(|(number, _)| *number);
+        let position = oldest
+            .filter(|it| *it <= last_file && BlobFiles::of(&self.db).garbage_bytes > garbage_bytes);
+        *sweep = position.and(*sweep);
+        Ok(position)
+    }
+
+    /// Fits garbage collection to the garbage and the free space. Returns when to do that again.
+    fn collect(&self, current: &mut Collection) -> io::Result<Duration> {
+        let (blobs, sweeps) = (BlobFiles::of(&self.db), self.sweep_position()?.is_some());
+        let (mut next, mut pause) = (Collection::Off, WAKE_INTERVAL);
+        if sweeps || blobs.need_collection(*current) {
+            let free = files::free_bytes(self.db.path())?;
+            let sizes = files::blob_files(self.db.path())?
+                .into_iter()
+                .map(|(_, size)| size);
+            next = blobs.plan(files::step(sizes, blobs::STEP_BYTES, free), *current);
+            if free < TIGHT.0 && next != Collection::Off {
+                pause = TIGHT.1;
+            }
+        }
         if next != *current {
             next.set(&self.db)?;
             *current = next;
         }
-        Ok(())
+        Ok(pause)
     }
 }

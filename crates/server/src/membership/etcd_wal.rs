@@ -66,15 +66,21 @@ impl EtcdWal {
             copy_files(&wal_files(&self.wal_dir)?, &partial)?;
             fs::rename(partial, aside)?;
         }
-        wal_files(&self.wal_dir)?
-            .iter()
-            .try_for_each(fs::remove_file)?;
-        copy_files(&wal_files(new)?, &self.wal_dir)
+        // The new files come first, so that an interruption never leaves the directory empty.
+        copy_files(&wal_files(new)?, &self.wal_dir)?;
+        let mut old = wal_files(&self.wal_dir)?;
+        old.retain(|path| !new.join(path.file_name().unwrap_or_default()).exists());
+        old.iter().try_for_each(fs::remove_file)?;
+        File::open(&self.wal_dir)?.sync_all()
     }
 
-    /// Fails if the WAL directory is missing, as it is where its volume is not mounted.
+    /// Fails if the WAL directory is missing or empty, as it is where its volume is not mounted.
     pub(super) fn check(self) -> io::Result<Self> {
         match wal_files(&self.wal_dir) {
+            Ok(files) if files.is_empty() => Err(io::Error::other(format!(
+                "{} has no WAL file",
+                self.wal_dir.display()
+            ))),
             Ok(_) => Ok(self),
             Err(error) => Err(io::Error::other(format!(
                 "{}: {error}",

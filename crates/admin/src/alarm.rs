@@ -84,6 +84,8 @@ alarms! {
     Certificate = "certificate", Replica;
     /// This replica's addresses differ from those in the member list.
     AddressChanged = "address-changed", Replica;
+    /// Another replica has a different state at the same log index, or leads another history.
+    StateDiffers = "state-differs", Replica;
     /// This replica cannot send requests to the leader, or a member's address or certificate is wrong.
     PeerUnreachable = "peer-unreachable", Replica;
     /// A member has lost its data, and is not replaced automatically.

@@ -96,6 +96,8 @@ pub(crate) struct Chain {
     pub archived_index: u64,
     pub pending: Vec<Entry>,
     pending_bytes: usize,
+    /// The leader epoch of the last pending entry; 0 if it is unknown.
+    epoch_id: u64,
     /// The highest urgency of any pending entry.
     pub urgency: Urgency,
     /// When the first pending write was proposed.
@@ -110,6 +112,7 @@ impl Chain {
             archived_index,
             pending: Vec::new(),
             pending_bytes: 0,
+            epoch_id: 0,
             urgency: Urgency::Idle,
             oldest_write: None,
             is_full: false,
@@ -160,6 +163,7 @@ impl Chain {
             Some(entries) => self.extend(entries, &applied, node.clocks_ms()),
             None => self.is_full = !self.pending.is_empty(),
         }
+        self.epoch_id = node.state().history().id_at(self.read_index()).unwrap_or(0);
         Ok(!self.pending.is_empty())
     }
 
@@ -198,7 +202,7 @@ impl Chain {
             files_since_ms,
             ..self.header.clone()
         };
-        let piece: EncodedPiece = archive.encode(&header, &self.pending)?;
+        let piece: EncodedPiece = archive.encode(&header, &self.pending, self.epoch_id)?;
         let bytes = piece.file.len() as u64;
         let extra = Duration::from_secs(bytes / HEDGE_BYTES_PER_SECOND);
         hedged(extra, || archive.write(&piece)).await?;

@@ -127,10 +127,12 @@ pub struct RestorePlan {
 }
 
 /// Facts about a restored state that determine the operator's next steps.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RestoredState {
     /// The original cluster had files in an object store.
     pub uses_object_store: bool,
+    /// The peer addresses of its members.
+    pub old_peers: Vec<String>,
 }
 
 /// Plans the restore of the member named `own`, in a cluster of `members` with the state of `source`. `token`
@@ -241,8 +243,7 @@ struct Restoring {
 
 impl Restoring {
     fn begin(plan: &RestorePlan, destination: Destination<'_>) -> Result<Self, RestoreError> {
-        let machine = Arc::new(MetaMachine::new());
-        machine.checks().disable();
+        let machine = survivor::new_machine();
         let identity = DataDirIdentity {
             // The replica upgrades it if the restored feature level allows that.
             format_version: OLDEST_FORMAT,
@@ -267,7 +268,13 @@ impl Restoring {
         Ok(Self { member, machine })
     }
 
-    async fn finish(self, plan: &RestorePlan) -> Result<RestoredState, RestoreError> {
+    async fn finish(mut self, plan: &RestorePlan) -> Result<RestoredState, RestoreError> {
+        let old = self.member.replay(Vec::new()).await?.membership;
+        let old_peers = old
+            .membership()
+            .nodes()
+            .map(|(_, it)| it.peer_addr.clone())
+            .collect();
         let first = || Payload(first_entry(&self.machine.read(), plan));
         self.member
             .finish_with(plan.membership.clone(), first)
@@ -275,6 +282,7 @@ impl Restoring {
         let state = self.machine.read();
         Ok(RestoredState {
             uses_object_store: state.store_id() != 0 || state.counts().segments > 0,
+            old_peers,
         })
     }
 }

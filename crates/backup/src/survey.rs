@@ -196,8 +196,11 @@ impl Backup {
         let Some(name) = own.newest_piece() else {
             return Ok(from_snapshot(0, 0).unwrap_or(Continuation::Empty));
         };
-        let (reason, is_corrupt, files_since_ms) = match archive.read(name).await {
-            Ok(piece) => {
+        let (reason, is_corrupt, files_since_ms) = match archive.read_with_epoch(name).await {
+            Ok((_, Some(id))) if self.node.state().history().contradicts(name.last, id) => {
+                return Ok(Continuation::Unknown(archive.place(name)));
+            }
+            Ok((piece, _)) => {
                 let logged = run_blocking(|| consensus.log().entries(name.last, name.last + 1, 1));
                 match logged.map_err(unreadable)? {
                     Some(logged) if logged.last() == piece.entries.last() => {

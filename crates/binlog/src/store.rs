@@ -106,7 +106,10 @@ impl BinlogStore {
     /// The store failed; the marker may have been written all the same.
     pub async fn write_owner(&self, cluster_id: &str, store_id: i64) -> Result<(), BinlogError> {
         let marker = OwnerMarker::new(self.store.clone(), &self.root, None);
-        marker.claim(cluster_id, store_id, None).await.map(drop)
+        marker
+            .claim(&StoreOwner::new(cluster_id, store_id), None)
+            .await
+            .map(drop)
     }
 
     /// Where a log file lies in the store.

@@ -37,14 +37,15 @@ pub(crate) fn add_all(coordinator: &Arc<Coordinator>, scope: &Arc<Scope>, loops:
                 $name,
                 coordinator,
                 scope,
-                |coordinator, scope| run_unless(may_be_copy, coordinator, scope, $run),
+                |coordinator, scope| run_except(|it| &it.may_be_copy, coordinator, scope, $run),
             )
         };
     }
     // For loops that change collection metadata. They pause during a Milvus metadata migration.
     macro_rules! add_settled {
         ($name:literal, $run:expr) => {
-            add!($name, |coordinator, scope| run_settled(
+            add!($name, |coordinator, scope| run_except(
+                |it| &it.moves_milvus,
                 coordinator,
                 scope,
                 $run
@@ -54,8 +55,7 @@ pub(crate) fn add_all(coordinator: &Arc<Coordinator>, scope: &Arc<Scope>, loops:
     // For loops that contact Milvus or write outside the data directories. They do not run in a drill.
     macro_rules! add_outbound {
         ($add:ident, $name:literal, $run:expr) => {
-            $add!($name, move |coordinator, scope| run_unless(
-                is_drill,
+            $add!($name, move |coordinator, scope| run_unless_drill(
                 coordinator,
                 scope,
                 $run
@@ -63,13 +63,14 @@ pub(crate) fn add_all(coordinator: &Arc<Coordinator>, scope: &Arc<Scope>, loops:
         };
     }
     // Flushes do not queue behind planning, or behind the requests of data nodes.
-    let flush = |coordinator, scope| run_settled(coordinator, scope, segments::run);
+    let flush =
+        |coordinator, scope| run_except(|it| &it.moves_milvus, coordinator, scope, segments::run);
     loops.add_on(
         &coordinator.runtimes.dispatch,
         "segments",
         coordinator,
         scope,
-        move |coordinator, scope| run_unless(may_be_copy, coordinator, scope, flush),
+        move |coordinator, scope| run_except(|it| &it.may_be_copy, coordinator, scope, flush),
     );
     add_settled!("channels", channels::run);
     add!("data-nodes", nodes::run);
@@ -77,7 +78,13 @@ pub(crate) fn add_all(coordinator: &Arc<Coordinator>, scope: &Arc<Scope>, loops:
     add!("data-nodes-reached", node_reachability::run);
     add_settled!("tombstones", tombstones::run);
     add_settled!("gc", gc::run);
-    add!("store-owner", gc::settle_owner);
+    loops.add_on(
+        &coordinator.runtimes.background,
+        "store-owner",
+        coordinator,
+        scope,
+        gc::settle_owner,
+    );
     add_settled!("gc-orphans", gc::scan);
     add!("object-check", object_check::run);
     add_settled!("compaction", jobs::compaction::run);
@@ -94,19 +101,8 @@ pub(crate) fn add_all(coordinator: &Arc<Coordinator>, scope: &Arc<Scope>, loops:
     add_outbound!(add, "root-coord", milvus::root_coord::follow::run);
 }
 
-/// A drill becomes a normal cluster when it adopts an object store.
-fn is_drill(coordinator: &Coordinator) -> bool {
-    coordinator.state().is_drill()
-}
-
-/// A copy's state still lists the original's nodes.
-fn may_be_copy(coordinator: &Coordinator) -> bool {
-    coordinator.consensus().possible_copy().is_some()
-}
-
-/// Starts a loop once `is_held` is false.
-async fn run_unless<F>(
-    is_held: fn(&Coordinator) -> bool,
+/// Starts a loop unless this cluster is a drill, which becomes a normal cluster when it adopts an object store.
+async fn run_unless_drill<F>(
     coordinator: Arc<Coordinator>,
     scope: Arc<Scope>,
     run: impl FnOnce(Arc<Coordinator>, Arc<Scope>) -> F,
@@ -114,7 +110,7 @@ async fn run_unless<F>(
     F: Future<Output = ()>,
 {
     let never = Notify::new();
-    while is_held(&coordinator) {
+    while coordinator.state().is_drill() {
         if !scope.next_round(&never, Duration::from_secs(1)).await {
             return;
         }
@@ -122,25 +118,26 @@ async fn run_unless<F>(
     run(coordinator, scope).await;
 }
 
-/// Runs a loop except during a Milvus metadata migration. After a migration the loop restarts and rescans everything.
-async fn run_settled<F>(
+/// Runs a loop except while `pause` is set. After a pause the loop restarts and rescans everything.
+async fn run_except<F>(
+    pause: fn(&Scope) -> &watch::Sender<bool>,
     coordinator: Arc<Coordinator>,
     scope: Arc<Scope>,
     run: impl Fn(Arc<Coordinator>, Arc<Scope>) -> F,
 ) where
     F: Future<Output = ()>,
 {
-    let mut moves = scope.moves_milvus.subscribe();
+    let mut is_paused = pause(&scope).subscribe();
     loop {
         tokio::select! {
             biased;
             () = scope.cancel.cancelled() => return,
-            () = wait_for(&mut moves, false) => {}
+            () = wait_for(&mut is_paused, false) => {}
         }
         tokio::select! {
             biased;
             () = run(coordinator.clone(), scope.clone()) => return,
-            () = wait_for(&mut moves, true) => {}
+            () = wait_for(&mut is_paused, true) => {}
         }
     }
 }

@@ -10,6 +10,7 @@ use std::time::Duration;
 use quorate_meta::command::{Command, encode_entry_at, fenced};
 use quorate_meta::{Ts, pb};
 use quorate_planted::planted;
+use quorate_replica::consensus::new_epoch_id;
 use tokio::task::JoinSet;
 
 use crate::downtime::wait_for_member_clocks;
@@ -83,6 +84,7 @@ async fn start(node: &Arc<Node>, subsystems: &[Arc<dyn Subsystem>], term: u64) -
         node_id: consensus.node_id().0,
         wall_ms,
         handed_over: consensus.handover_before(term).unwrap_or_default(),
+        epoch_id: new_epoch_id(),
     })];
     let level = node.first_level();
     if level > 0 && node.state().epoch() == 0 {

@@ -38,6 +38,8 @@ pub struct Probe {
     pub hello: HelloResponse,
     /// Its ID, if this cluster has given it one.
     pub id: Option<MemberId>,
+    /// It would form a cluster with another `quorate.cluster.token` than this replica.
+    pub has_other_token: bool,
 }
 
 impl Probe {

@@ -308,7 +308,7 @@ impl Observed {
         if let Some(entry) = roster.entries.iter().find(has_address) {
             return self.add_again(entry, member, votes);
         }
-        let Probe { hello, id } = self.probe_both(member)?;
+        let Probe { hello, id, .. } = self.probe_both(member)?;
         // An ID from an interrupted attempt is adopted, as long as the replica has no log.
         if !hello.cluster_id.is_empty() || (id.is_none() && hello.node_id != 0) {
             return reject(format!(
@@ -412,7 +412,11 @@ impl Observed {
 
     fn replace(&self, roster: &Roster, lost: &Entry) -> Planned {
         let address = &lost.member.peer_addr;
-        let Probe { hello, id } = match self.probe(address) {
+        let Probe {
+            hello,
+            id,
+            has_other_token,
+        } = match self.probe(address) {
             Err(Halt::Reject(_)) => return Ok(Step::Done(lost.id)),
             probed => probed?,
         };
@@ -430,6 +434,8 @@ impl Observed {
         let stop = |reason: String| Err(ChangeError::NotReplaced(reason).into());
         if self.feature_level < feature::REPLACEMENTS {
             return stop("the cluster's upgrade was not complete".to_owned());
+        } else if has_other_token {
+            return stop("the replica at its address has another quorate.cluster.token".to_owned());
         } else if Some(recent.len()) >= self.settings.replacements_max {
             let count = recent.len();
             return stop(format!(

@@ -220,7 +220,7 @@ impl State {
             Command::ReserveIds(cmd) => epoch::reserve_ids(self, cmd, out),
             Command::MarkCheck(cmd) => epoch::mark_check(cmd, out),
             Command::RestoreCluster(cmd) => restore::restore_cluster(self, cmd, out),
-            Command::RaiseFeatureLevel(cmd) => epoch::raise_feature_level(self, cmd, out),
+            Command::RaiseFeatureLevel(cmd) => epoch::raise_feature_level(self, ctx, cmd, out),
             Command::SetStore(cmd) => store::set(self, cmd, out),
             Command::JumpTime(cmd) => time::jump(self, ctx, cmd, out),
             Command::CountTime(cmd) => time::count(self, cmd, out),

@@ -165,6 +165,9 @@ pub const KEPT_STARTS: u32 = 8;
 /// Level 8: readers get a compaction's inputs only if that gives them an index.
 pub const INDEXED_INPUTS: u32 = 8;
 
+/// Level 8: the state keeps the IDs of the last leader epochs.
+pub const NAMED_HISTORY: u32 = 8;
+
 /// A level that only a newer release supports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(

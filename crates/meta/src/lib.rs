@@ -18,6 +18,7 @@ pub mod byte_text;
 pub mod command;
 pub mod decide;
 pub mod feature;
+mod history;
 pub mod id;
 pub mod invariants;
 pub mod model;

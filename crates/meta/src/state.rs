@@ -99,6 +99,7 @@ pub struct State {
     pub(crate) members: pb::MembersRow,
     /// The cluster's origin and backup.
     pub(crate) backup: pb::BackupRow,
+    pub(crate) history: Arc<pb::History>,
     interned: Interner,
 }
 
@@ -150,6 +151,7 @@ impl State {
             StateChange::Replicas(row) => self.replicas = row,
             StateChange::Members(row) => self.members = row,
             StateChange::Backup(row) => self.backup = *row,
+            StateChange::History(row) => self.history = Arc::new(row),
             StateChange::ForgetCollection(id) => self.forget_collection(id),
             StateChange::ForgetSegment(id) => self.forget_segment(id),
             StateChange::Compaction(row) => self.compactions.put(row),

@@ -3,9 +3,11 @@
 //!
 //! The owner rewrites the marker periodically to show that it is still running.
 
-use std::io::{ErrorKind, Read, Seek, Write};
+use std::fs::{File, TryLockError};
+use std::io::{ErrorKind, Write};
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use object_store::path::Path;
@@ -16,8 +18,11 @@ use crate::error::BinlogError;
 /// Name of the marker, below the root.
 pub const MARKER: &str = "quorate_cluster.json";
 
+/// How long a writer of a local marker waits for another one.
+const LOCK_TIMEOUT: Duration = Duration::from_secs(2);
+
 /// What a marker says.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StoreOwner {
     /// Id of the cluster the objects belong to.
     pub cluster_id: String,
@@ -25,6 +30,21 @@ pub struct StoreOwner {
     pub store_id: i64,
     /// When it was last written, in milliseconds since the Unix epoch, by the store's clock.
     pub written_ms: u64,
+    /// The IDs of the cluster's last leader epochs, newest first; empty below feature level 8.
+    pub epochs: Vec<u64>,
+    /// The log index that the cluster had applied, if there are `epochs`.
+    pub log_index: u64,
+}
+
+impl StoreOwner {
+    /// A marker that does not name the cluster's history.
+    pub fn new(cluster_id: &str, store_id: i64) -> Self {
+        Self {
+            cluster_id: cluster_id.to_owned(),
+            store_id,
+            ..Self::default()
+        }
+    }
 }
 
 /// Where the marker of one store is.
@@ -32,7 +52,7 @@ pub struct StoreOwner {
 pub struct OwnerMarker {
     store: Arc<dyn ObjectStore>,
     location: Path,
-    /// A local store's folder: there the marker is written without leaving a file when interrupted.
+    /// A local store's folder: `object_store` has no conditional writes there.
     folder: Option<PathBuf>,
 }
 
@@ -86,6 +106,13 @@ impl OwnerMarker {
             cluster_id: cluster_id.to_owned(),
             store_id: json["store_id"].as_i64().unwrap_or(0),
             written_ms: u64::try_from(written_ms).unwrap_or(0),
+            epochs: json["epochs"]
+                .as_array()
+                .into_iter()
+                .flatten()
+                .filter_map(|id| id.as_u64())
+                .collect(),
+            log_index: json["log_index"].as_u64().unwrap_or(0),
         };
         Ok(Some(Found {
             marker,
@@ -101,8 +128,7 @@ impl OwnerMarker {
     /// As for [`Self::read`]; the marker may have been written all the same.
     pub async fn claim(
         &self,
-        cluster_id: &str,
-        store_id: i64,
+        claimant: &StoreOwner,
         instead_of: Option<&str>,
     ) -> Result<Option<StoreOwner>, BinlogError> {
         let found = self.find().await?;
@@ -110,7 +136,12 @@ impl OwnerMarker {
         if owner != instead_of {
             return Ok(found.map(|found| found.marker));
         }
-        let json = serde_json::json!({ "cluster_id": cluster_id, "store_id": store_id });
+        let mut json =
+            serde_json::json!({ "cluster_id": claimant.cluster_id, "store_id": claimant.store_id });
+        if !claimant.epochs.is_empty() {
+            (json["epochs"], json["log_index"]) =
+                (claimant.epochs.clone().into(), claimant.log_index.into());
+        }
         let text = format!("{json}\n");
         match &self.folder {
             Some(folder) => {
@@ -178,50 +209,36 @@ fn knows_no_conditions(error: &object_store::Error) -> bool {
     }
 }
 
-/// Name of the one file that may be left below a local root when its writer is killed; whoever asks
-/// the store for its time writes and deletes it.
+/// Name of the object that is written and deleted to learn the store's time. A killed writer may leave it.
 pub const SCRATCH: &str = "quorate_clock";
 
-/// Writes the marker, which appears whole or not at all. `before` is what it said; where it said nothing, another
-/// cluster's new marker is not replaced.
+/// Writes the marker, which appears whole or not at all, unless it has changed since it was read as `before`.
 fn write_file(folder: &std::path::Path, text: &str, before: Option<&[u8]>) -> std::io::Result<()> {
-    let (scratch, marker) = (folder.join(SCRATCH), folder.join(MARKER));
-    if before == Some(text.as_bytes()) {
-        return renew_file(&marker, text);
+    // Listings skip a name of this form, and the next writer reuses it.
+    let (staged, marker) = (folder.join(format!("{MARKER}#0")), folder.join(MARKER));
+    let directory = File::open(folder)?;
+    // Some network file systems have no locks.
+    let started = Instant::now();
+    while matches!(directory.try_lock(), Err(TryLockError::WouldBlock)) {
+        if started.elapsed() > LOCK_TIMEOUT {
+            return Err(std::io::Error::other(
+                "another process is writing it; try again",
+            ));
+        }
+        std::thread::sleep(LOCK_TIMEOUT / 100);
     }
-    let mut file = std::fs::File::create(&scratch)?;
+    let mut file = File::create(&staged)?;
     file.write_all(text.as_bytes())?;
     file.sync_all()?;
-    if before.is_none() {
-        match std::fs::hard_link(&scratch, &marker) {
-            Ok(()) => std::fs::remove_file(&scratch)?,
-            Err(error) if error.kind() == ErrorKind::AlreadyExists => {
-                return std::fs::remove_file(&scratch);
-            }
-            // Some network file systems have no links.
-            Err(_) => std::fs::rename(&scratch, &marker)?,
-        }
-    } else {
-        std::fs::rename(&scratch, &marker)?;
+    let current = match std::fs::read(&marker) {
+        Err(error) if error.kind() == ErrorKind::NotFound => None,
+        read => Some(read?),
+    };
+    if current.as_deref() != before {
+        return std::fs::remove_file(&staged);
     }
-    std::fs::File::open(folder)?.sync_all()
-}
-
-/// Writes the same text over the marker, which only changes its time. A cluster that takes the store over makes a
-/// new file, which stays as it is.
-fn renew_file(marker: &std::path::Path, text: &str) -> std::io::Result<()> {
-    let mut file = std::fs::OpenOptions::new()
-        .read(true)
-        .write(true)
-        .open(marker)?;
-    let mut now = String::new();
-    file.read_to_string(&mut now)?;
-    if now == text {
-        file.rewind()?;
-        file.write_all(text.as_bytes())?;
-        file.sync_all()?;
-    }
-    Ok(())
+    std::fs::rename(&staged, &marker)?;
+    directory.sync_all()
 }
 
 #[cfg(test)]
@@ -243,7 +260,10 @@ mod tests {
 
     async fn claimed(marker: &OwnerMarker, id: &str, instead_of: Option<&str>) -> (String, i64) {
         let store_id = id.len() as i64;
-        let now = marker.claim(id, store_id, instead_of).await.unwrap();
+        let now = marker
+            .claim(&StoreOwner::new(id, store_id), instead_of)
+            .await
+            .unwrap();
         let now = now.unwrap();
         (now.cluster_id, now.store_id)
     }
@@ -270,12 +290,16 @@ mod tests {
     async fn a_cluster_renews_its_marker() {
         let folder = tempfile::tempdir().unwrap();
         let marker = marker(folder.path());
-        marker.claim("a", 7, None).await.unwrap();
+        marker.claim(&StoreOwner::new("a", 7), None).await.unwrap();
         let file = std::fs::File::open(folder.path().join(MARKER)).unwrap();
         let long_ago = SystemTime::now() - Duration::from_secs(86_400);
         file.set_modified(long_ago).unwrap();
         let old = marker.read().await.unwrap().unwrap();
-        let new = marker.claim("a", 7, Some("a")).await.unwrap().unwrap();
+        let new = marker
+            .claim(&StoreOwner::new("a", 7), Some("a"))
+            .await
+            .unwrap()
+            .unwrap();
         assert!(
             new.written_ms > old.written_ms + 80_000_000,
             "{old:?} {new:?}"
@@ -283,7 +307,11 @@ mod tests {
         // One of an earlier release gets its number.
         std::fs::write(folder.path().join(MARKER), "{\"cluster_id\":\"a\"}\n").unwrap();
         assert_eq!(marker.read().await.unwrap().unwrap().store_id, 0);
-        let new = marker.claim("a", 8, Some("a")).await.unwrap().unwrap();
+        let new = marker
+            .claim(&StoreOwner::new("a", 8), Some("a"))
+            .await
+            .unwrap()
+            .unwrap();
         assert_eq!(new.store_id, 8);
     }
 
@@ -293,7 +321,11 @@ mod tests {
         let marker = marker(folder.path());
         for text in ["", "cluster", "{}", "{\"cluster_id\":7}", "[]"] {
             std::fs::write(folder.path().join(MARKER), text).unwrap();
-            let error = marker.claim("a", 1, None).await.unwrap_err().to_string();
+            let error = marker
+                .claim(&StoreOwner::new("a", 1), None)
+                .await
+                .unwrap_err()
+                .to_string();
             assert!(error.contains(MARKER), "{text}: {error}");
         }
     }

@@ -59,6 +59,11 @@ fn id_of(checksum: &[u8; 32]) -> u64 {
 impl LogPiece {
     /// Returns the id and the file of a piece.
     pub fn encode(header: &PieceHeader, entries: &[Entry]) -> (u64, Bytes) {
+        Self::encode_named(header, entries, 0)
+    }
+
+    /// Like [`encode`](Self::encode), with the application's name for the history that ends with the last entry.
+    pub fn encode_named(header: &PieceHeader, entries: &[Entry], history_id: u64) -> (u64, Bytes) {
         let entries = entries.iter().map(put_entry).collect();
         let entries = proto::LogPieceEntries { entries }.encode_to_vec();
         let piece = proto::LogPiece {
@@ -71,6 +76,7 @@ impl LogPiece {
             digest: header.digest.map(Vec::from).unwrap_or_default().into(),
             entries: lz4_flex::block::compress(&entries).into(),
             entries_bytes: entries.len() as u64,
+            history_id,
         };
         let mut file = [MAGIC, &FORMAT.to_be_bytes()[..], &piece.encode_to_vec()].concat();
         let checksum = *blake3::hash(&file).as_bytes();
@@ -83,6 +89,14 @@ impl LogPiece {
     /// # Errors
     /// It is not a piece, is truncated or corrupt, or comes from a newer release.
     pub fn decode(file: &[u8]) -> io::Result<Self> {
+        Ok(Self::decode_named(file)?.0)
+    }
+
+    /// Like [`decode`](Self::decode), and also returns the name of its history; 0 if it has none.
+    ///
+    /// # Errors
+    /// As for `decode`.
+    pub fn decode_named(file: &[u8]) -> io::Result<(Self, u64)> {
         let truncated = || corrupt("it is truncated");
         let (covered, checksum) = file.split_last_chunk::<32>().ok_or_else(truncated)?;
         let (magic, rest) = covered.split_first_chunk::<8>().ok_or_else(truncated)?;
@@ -100,7 +114,7 @@ impl LogPiece {
             )));
         }
         let piece = proto::LogPiece::decode(body).map_err(CodecError::from)?;
-        Ok(Self {
+        let decoded = Self {
             id: id_of(checksum),
             entries: entries_of(&piece)?,
             header: PieceHeader {
@@ -112,7 +126,8 @@ impl LogPiece {
                 clock_lead_ms: piece.clock_lead_ms,
                 files_since_ms: piece.files_since_ms,
             },
-        })
+        };
+        Ok((decoded, piece.history_id))
     }
 }
 

@@ -37,6 +37,7 @@ use crate::incoming_snapshot::Incoming;
 use crate::machine::MetaMachine;
 use crate::transport::{MemberLinks, ReplicationAcks, SentRequest};
 
+pub use fork::new_epoch_id;
 pub use member_calls::{AppendRequest, IncomingSnapshot, RaftCallError};
 pub use members::{MembershipChange, MembershipView, quorum};
 pub use start::{ConsensusParts, StartError};
@@ -60,7 +61,7 @@ pub struct Consensus {
     read_only: Arc<ArcSwapOption<String>>,
     /// Snapshots that are being received.
     incoming: Incoming,
-    fork: Arc<tokio::sync::SetOnce<String>>,
+    forks: Arc<fork::Forks>,
 }
 
 /// An applied entry.

@@ -2,7 +2,7 @@
 
 mod addresses;
 mod connection;
-mod recognition;
+pub mod recognition;
 mod repeated_log;
 mod resolver;
 mod round_trips;

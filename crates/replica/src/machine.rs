@@ -55,6 +55,10 @@ pub use wakes::{Hints, Wakes};
 /// Most readers release the state within this time.
 const SHORT_LOOK: Duration = Duration::from_millis(1);
 
+/// The state's last leader epochs, for readers that must not wait for its lock. An epoch is here before its entry counts
+/// as applied.
+pub(crate) type SharedHistory = Arc<ArcSwap<pb::History>>;
+
 /// This replica's state in memory.
 pub struct MetaMachine {
     state: RwLock<State>,
@@ -62,6 +66,7 @@ pub struct MetaMachine {
     applied_counts: AppliedCounts,
     wakes: Arc<Wakes>,
     checks: Arc<Checks>,
+    history: SharedHistory,
     tokens: ArcSwap<KnownTokens>,
     /// etcd's users and roles, and a signal for each change of them.
     auth: ArcSwap<AuthStore>,
@@ -91,6 +96,7 @@ impl MetaMachine {
             applied_counts: AppliedCounts::default(),
             wakes: Arc::default(),
             checks: Arc::default(),
+            history: Arc::default(),
             tokens: ArcSwap::default(),
             auth: ArcSwap::default(),
             auth_changes: watch::Sender::new(()),
@@ -128,6 +134,10 @@ impl MetaMachine {
     /// Wakes the leader's loops after changes.
     pub fn wakes(&self) -> &Arc<Wakes> {
         &self.wakes
+    }
+
+    pub(crate) fn history(&self) -> &SharedHistory {
+        &self.history
     }
 
     /// Access tokens as applied so far.
@@ -222,7 +232,14 @@ impl MetaMachine {
                 }
                 let before = Before::of(&state, &delta);
                 run.extend(rows_of(&delta));
+                let names_epoch = delta
+                    .changes
+                    .iter()
+                    .any(|it| matches!(it, StateChange::History(_)));
                 state.merge_owned(delta.changes);
+                if names_epoch {
+                    self.history.store(state.history().clone());
+                }
                 handed_off.extend(before.into_iter().flat_map(|it| it.handoffs(&state)));
                 marked = delta.events.iter().find_map(check_marked).or(marked);
                 events.extend(delta.events);
@@ -348,6 +365,7 @@ impl StateMachine for MetaMachine {
         self.checks.forget();
         let mut state = self.state.write();
         self.set_auth(auth);
+        self.history.store(fresh.history().clone());
         swap()?;
         *self.known_rows.lock() = KnownRows::default();
         // Dropped after the lock, so that readers need not wait for it.

@@ -3,6 +3,7 @@
 
 mod acks;
 mod commits;
+mod history;
 mod prefixes;
 
 use std::collections::VecDeque;
@@ -28,17 +29,19 @@ use parking_lot::Mutex;
 use quorate_raft_store::codec;
 use quorate_raft_store::types::term_of;
 use quorate_raft_store::{
-    Member, MemberId, SnapshotData, SnapshotMeta, SnapshotTransfers, TypeConfig, Vote,
+    Member, MemberId, SnapshotData, SnapshotMeta, SnapshotTransfers, StateStore, TypeConfig, Vote,
 };
 use tokio::sync::watch;
 use tokio::time::Instant;
 
 use crate::clock::Clocks;
 use crate::handover::HandoverReasons;
+use crate::machine::{MetaMachine, SharedHistory};
 
 use prefixes::KnownPrefixes;
 
 pub use acks::{ReplicationAcks, SentRequest};
+pub(crate) use history::trailer_of;
 
 /// How long the other side may take to say which part of a snapshot it has.
 const PROGRESS_TIMEOUT: Duration = Duration::from_secs(2);
@@ -174,6 +177,7 @@ pub struct MemberNetwork {
     snapshot_timeout: Duration,
     pace: Pace,
     transfers: SnapshotTransfers,
+    history: SharedHistory,
 }
 
 /// How fast a snapshot is sent, in bytes a second; 0 = as fast as it goes.
@@ -203,6 +207,7 @@ impl MemberNetwork {
             snapshot_timeout: Duration::from_secs(600),
             pace: Pace::default(),
             transfers: SnapshotTransfers::default(),
+            history: Arc::default(),
         }
     }
 
@@ -242,10 +247,11 @@ impl MemberNetwork {
         self
     }
 
-    /// Counts the snapshots that it sends in `transfers`, so that the log entries after them are kept.
+    /// Sends the history of `store`, and counts snapshot transfers there, so that the log entries after them are kept.
     #[must_use]
-    pub(crate) fn with_transfers(mut self, transfers: &SnapshotTransfers) -> Self {
-        self.transfers = transfers.clone();
+    pub(crate) fn with_store(mut self, store: &StateStore<MetaMachine>) -> Self {
+        self.transfers = store.transfers().clone();
+        self.history = store.machine().history().clone();
         self
     }
 }
@@ -265,6 +271,7 @@ impl RaftNetworkFactory<TypeConfig> for MemberNetwork {
             snapshot_timeout: self.snapshot_timeout,
             pace: self.pace,
             transfers: self.transfers.clone(),
+            history: self.history.clone(),
         }
     }
 }
@@ -281,6 +288,7 @@ pub struct RaftConnection {
     snapshot_timeout: Duration,
     pace: Pace,
     transfers: SnapshotTransfers,
+    history: SharedHistory,
 }
 
 type RpcResult<T> = Result<T, RPCError<TypeConfig>>;
@@ -448,6 +456,7 @@ impl NetStreamAppend<TypeConfig> for RaftConnection {
                 sent.lock().push_back(sending.record_sent(term));
                 std::future::ready(Some(codec::encode_append_request(&request)))
             });
+            let bodies = bodies.map(history::trailing(self.history.clone()));
             let answers = self
                 .link
                 .append(bodies.boxed(), option.hard_ttl())
@@ -511,7 +520,7 @@ impl NetSnapshot<TypeConfig> for RaftConnection {
         });
         let sending = self.link.install_snapshot(
             codec::encode_vote(&vote),
-            codec::encode_snapshot_meta(&meta),
+            history::trailing(self.history.clone())(codec::encode_snapshot_meta(&meta)),
             chunks.boxed(),
             self.snapshot_timeout,
         );

@@ -90,6 +90,10 @@ impl Store {
         self.hold().away_until = Duration::ZERO;
     }
 
+    pub(super) fn owner(&self) -> Option<StoreOwner> {
+        self.hold().owner.clone()
+    }
+
     pub(super) fn is_away(&self) -> bool {
         self.world.now() < self.hold().away_until
     }
@@ -248,13 +252,12 @@ impl Objects for SimObjects {
 
     async fn owner(&self) -> Result<Option<StoreOwner>, ObjectsError> {
         self.reach("read", "the marker").await?;
-        Ok(self.store.hold().owner.clone())
+        Ok(self.store.owner())
     }
 
     async fn claim(
         &self,
-        cluster_id: &str,
-        store_id: i64,
+        claimant: &StoreOwner,
         instead_of: Option<&str>,
     ) -> Result<(), ObjectsError> {
         let written_ms = self.now_ms().await?;
@@ -265,9 +268,8 @@ impl Objects for SimObjects {
             .map(|marker| marker.cluster_id.as_str());
         if owner == instead_of {
             inner.owner = Some(StoreOwner {
-                cluster_id: cluster_id.to_owned(),
-                store_id,
                 written_ms,
+                ..claimant.clone()
             });
         }
         Ok(())

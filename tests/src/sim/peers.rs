@@ -83,7 +83,11 @@ impl Peers for SimLinks {
             } else if !hold(&self.cluster.directories).empty.contains(&address) {
                 return None;
             }
-            Some(Probe { hello, id })
+            Some(Probe {
+                hello,
+                id,
+                has_other_token: false,
+            })
         };
         self.exchange(peer, "hello", respond).await
     }

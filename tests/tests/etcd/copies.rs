@@ -36,7 +36,7 @@ async fn reports(cluster: &Cluster, replica: usize, text: &str) {
     .await;
 }
 
-async fn restore_alone(cluster: &Cluster, source: &str, more: &[&str]) {
+async fn restore_alone(cluster: &Cluster, source: &str, more: &[&str]) -> serde_json::Value {
     let (ports, own) = (cluster.ports(0), directory(cluster, 0));
     let member = format!("a={}={}", ports.peer, ports.client);
     let args = [
@@ -50,7 +50,7 @@ async fn restore_alone(cluster: &Cluster, source: &str, more: &[&str]) {
         "--initial-cluster",
         &member,
     ];
-    offline(&[&args, more].concat()).await;
+    offline(&[&args, more].concat()).await
 }
 
 #[tokio::test]
@@ -92,21 +92,11 @@ async fn a_member_that_is_ahead_of_a_rolled_back_majority_stops_and_keeps_its_wr
         put(&cluster, "k2", "1").await;
     }
     cluster.catches_up(0).await;
-    let term = cluster.status(0).await.unwrap().term;
     kill_all(&mut cluster).await;
     for replica in [1, 2] {
         roll_back(&cluster, replica);
         cluster.start_replica(replica);
     }
-    until("the majority is in a later term", async || {
-        let leader = cluster.leader().await;
-        if cluster.status(leader).await?.term > term {
-            return Some(());
-        }
-        cluster.cli(&["leader", "transfer"]).await;
-        None
-    })
-    .await;
     put(&cluster, "k3", "1").await;
     cluster.start_replica(0);
     assert!(!cluster.replica(0).end().await.unwrap().success());
@@ -129,7 +119,11 @@ async fn a_restore_at_a_members_address_does_not_stop_a_serving_cluster() {
     cluster.kill_replica(0).await;
     let saved = cluster.replica_folder(0).with_extension("saved");
     fs::rename(cluster.replica_folder(0), &saved).unwrap();
-    restore_alone(&cluster, saved.to_str().unwrap(), &[]).await;
+    let restored = restore_alone(&cluster, saved.to_str().unwrap(), &[]).await;
+    says(
+        &restored["warnings"].to_string(),
+        &["the old cluster is still running"],
+    );
     cluster.start_replica(0);
     for replica in [1, 2] {
         reports(&cluster, replica, "from which it was recovered or restored").await;
@@ -175,6 +169,78 @@ async fn a_single_replica_at_another_address_uses_the_backup_only_after_member_u
     clone.json(&["member", "update", "1", &member]).await;
     backed_up(&clone).await;
     no_alarm(&clone).await;
+}
+
+#[tokio::test]
+async fn a_clone_with_the_same_address_cannot_keep_the_object_store_of_a_running_original() {
+    let mut cluster = Cluster::start(Options::new(1, 0)).await;
+    let marker = cluster.object_store().join("quorate_cluster.json");
+    until("the store is claimed", async || {
+        marker.exists().then_some(())
+    })
+    .await;
+    put(&cluster, "k", "1").await;
+    let mut clone = Cluster::prepare(Options::new(1, 1));
+    clone.set("quorate.objectStore.url", cluster.store_url());
+    clone.set("quorate.advertise.peer", cluster.ports(0).peer);
+    cluster.replica(0).signal(Signal::SIGSTOP).unwrap();
+    copy(&cluster.replica_folder(0), &clone.replica_folder(0));
+    cluster.replica(0).signal(Signal::SIGCONT).unwrap();
+    clone.start_replica(0);
+    reports(&clone, 0, "another history").await;
+    no_alarm(&cluster).await;
+    clone.start_data_node(0);
+    until("the data node is rejected", async || {
+        clone
+            .data_node_log(0)
+            .contains("another history")
+            .then_some(())
+    })
+    .await;
+
+    cluster.kill_replica(0).await;
+    let id = clone.status(0).await.unwrap().cluster_id;
+    assert!(
+        !clone
+            .cli(&["gc", "adopt", "--from", &id])
+            .await
+            .status
+            .success()
+    );
+    clone.json(&["gc", "adopt", "--from", &id, "--force"]).await;
+    cluster.start_replica(0);
+    reports(&cluster, 0, "another history").await;
+}
+
+#[tokio::test]
+async fn removed_members_that_return_from_snapshots_do_not_stop_the_last_voter() {
+    let mut cluster = Cluster::start(Options::new(3, 0).patient()).await;
+    put(&cluster, "k1", "1").await;
+    kill_all(&mut cluster).await;
+    for replica in 0..3 {
+        save(&cluster, replica);
+        cluster.start_replica(replica);
+    }
+    for replica in [1, 2] {
+        put(&cluster, "k2", "1").await;
+        cluster.catches_up(0).await;
+        cluster.catches_up(2).await;
+        cluster
+            .json(&["member", "remove", &(replica + 1).to_string()])
+            .await;
+    }
+    kill_all(&mut cluster).await;
+    for replica in [1, 2] {
+        roll_back(&cluster, replica);
+        cluster.start_replica(replica);
+    }
+    put(&cluster, "k3", "1").await;
+    cluster.start_replica(0);
+    reports(&cluster, 0, "leads another history").await;
+    for replica in [1, 2] {
+        cluster.kill_replica(replica).await;
+    }
+    assert_eq!(keys(&cluster, "k").await, ["k1", "k2"]);
 }
 
 #[tokio::test]

@@ -43,7 +43,7 @@ enum Log {
     Salvaged(Vec<Entry>),
 }
 
-fn new_machine() -> Arc<MetaMachine> {
+pub(super) fn new_machine() -> Arc<MetaMachine> {
     let machine = Arc::new(MetaMachine::new());
     machine.checks().disable();
     machine
@@ -236,16 +236,14 @@ impl Survivor {
             return Ok(());
         };
         let index = name.last.min(self.applied_index());
-        let Some(logged) = self.entry(index).map_err(RestoreError::from)? else {
-            return Ok(());
+        let logged = self.entry(index).map_err(RestoreError::from)?;
+        let (piece, epoch_id) = target.archive(&own.id).read_with_epoch(name).await?;
+        let history = self.state.machine().read().history().clone();
+        let is_forked = match logged {
+            Some(logged) => !piece.entries.contains(&logged),
+            None => epoch_id.is_some_and(|id| index == name.last && history.contradicts(index, id)),
         };
-        if target
-            .archive(&own.id)
-            .read(name)
-            .await?
-            .entries
-            .contains(&logged)
-        {
+        if !is_forked {
             return Ok(());
         }
         let problem = format!(

@@ -132,9 +132,10 @@ impl Archive {
         &self,
         header: &PieceHeader,
         entries: &[Entry],
+        epoch_id: u64,
     ) -> Result<EncodedPiece, BackupError> {
         run_blocking(|| {
-            let (id, file) = LogPiece::encode(header, entries);
+            let (id, file) = LogPiece::encode_named(header, entries, epoch_id);
             let file = self.target.encryption.encrypt(file).map_err(|error| {
                 ApiError::Internal(format!("cannot encrypt a log piece: {error}"))
             })?;
@@ -150,6 +151,14 @@ impl Archive {
 
     /// Reads a piece, and verifies that it belongs to this cluster and matches its name.
     pub async fn read(&self, name: &PieceName) -> Result<LogPiece, BackupError> {
+        Ok(self.read_with_epoch(name).await?.0)
+    }
+
+    /// Also returns the ID of the leader epoch of its last entry, which pieces below feature level 8 lack.
+    pub async fn read_with_epoch(
+        &self,
+        name: &PieceName,
+    ) -> Result<(LogPiece, Option<u64>), BackupError> {
         let place = self.place(name);
         let bad = |problem: String| BackupError::Piece {
             place: place.clone(),
@@ -160,10 +169,10 @@ impl Archive {
         let encryption = &self.target.encryption;
         let is_encrypted = encryption.is_encrypted(&file, &place)?;
         let piece = run_blocking(|| match is_encrypted {
-            true => LogPiece::decode(&encryption.decrypt(&file, &place)?),
-            false => LogPiece::decode(&file),
+            true => LogPiece::decode_named(&encryption.decrypt(&file, &place)?),
+            false => LogPiece::decode_named(&file),
         });
-        let piece = piece.map_err(|error| {
+        let (piece, epoch_id) = piece.map_err(|error| {
             let inner = error.downcast::<BackupError>();
             inner.unwrap_or_else(|error| bad(error.to_string()))
         })?;
@@ -174,7 +183,7 @@ impl Archive {
             )));
         }
         match PieceName::of(piece.id, &piece.header, &piece.entries) {
-            own if own == *name => Ok(piece),
+            own if own == *name => Ok((piece, Some(epoch_id).filter(|id| *id != 0))),
             own => Err(bad(format!("it is a copy of another piece, {own}"))),
         }
     }

@@ -70,6 +70,8 @@ pub struct Scope {
     pub milvus_step: tokio::sync::Mutex<()>,
     /// Whether a Milvus metadata migration is in progress. Loops that change the metadata pause meanwhile.
     pub moves_milvus: watch::Sender<bool>,
+    /// Whether this cluster may be a copy, whose state still lists the original's nodes. The loops pause meanwhile.
+    pub(crate) may_be_copy: watch::Sender<bool>,
     /// How many builds each of Milvus's index nodes runs at a time.
     pub(crate) index_slots: IndexSlots,
     /// By collection: a revision of RootCoord's key, and how far its properties can be trusted.
@@ -120,6 +122,7 @@ impl Scope {
             lease_clock,
             milvus_step: tokio::sync::Mutex::default(),
             moves_milvus: watch::Sender::new(moves_milvus),
+            may_be_copy: watch::Sender::new(true),
             index_slots: IndexSlots::default(),
             property_evidence: Mutex::default(),
             object_findings,

@@ -16,6 +16,8 @@ pub(crate) enum StoreOwnership {
     Nobody,
     /// The cluster with this ID owns the store.
     Other(String),
+    /// Another history of this cluster, which has this ID, owns the store.
+    Forked(String),
     /// The cluster's files are not in the store that this replica is configured with.
     Elsewhere,
     /// The store has not responded yet.
@@ -28,7 +30,9 @@ impl StoreOwnership {
         match self {
             StoreOwnership::Own(_) | StoreOwnership::Elsewhere | StoreOwnership::Unknown => None,
             StoreOwnership::Nobody => Some((Alarm::StoreUnclaimed, self.reason())),
-            StoreOwnership::Other(_) => Some((Alarm::StoreForeign, self.reason())),
+            StoreOwnership::Other(_) | StoreOwnership::Forked(_) => {
+                Some((Alarm::StoreForeign, self.reason()))
+            }
         }
     }
 
@@ -45,12 +49,20 @@ impl StoreOwnership {
                 "the object store belongs to cluster {id}; give this cluster its own location, or if that cluster is \
                  permanently gone, run: quorate gc adopt --from {id}"
             ),
+            StoreOwnership::Forked(id) => format!(
+                "the object store belongs to another history of this cluster, so the DataCoord is paused. If this \
+                 cluster is a clone, stop it. If it was rolled back, use `quorate recover`. If the other one is a clone, \
+                 stop that, and run: quorate gc adopt --from {id} --force"
+            ),
             StoreOwnership::Elsewhere => ELSEWHERE.to_owned(),
         }
     }
 
     /// Whether all deletions from the store are forbidden.
     pub(crate) fn forbids(&self) -> bool {
-        matches!(self, StoreOwnership::Other(_) | StoreOwnership::Elsewhere)
+        matches!(
+            self,
+            StoreOwnership::Other(_) | StoreOwnership::Forked(_) | StoreOwnership::Elsewhere
+        )
     }
 }

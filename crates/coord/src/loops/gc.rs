@@ -15,10 +15,12 @@ mod object_name;
 mod orphans;
 mod owner;
 mod policies;
+mod renewal;
 
 pub(crate) use orphans::OrphanScan;
-pub(crate) use owner::{claim_by_order, may_end_restore, run as settle_owner};
+pub(crate) use owner::{claim_by_order, may_end_restore};
 pub(crate) use policies::GcPolicies;
+pub(crate) use renewal::run as settle_owner;
 
 use std::fmt;
 use std::sync::Arc;

@@ -57,14 +57,7 @@ impl Coordinator {
         }
         let failed =
             |error: String| ApiError::Internal(format!("failed to copy a deltalog: {error}"));
-        if let Some(reason) = self.consensus().possible_copy() {
-            return Err(failed(reason.to_owned()));
-        }
-        if self.state().is_drill() {
-            return Err(failed(
-                "this cluster was restored as a drill, and writes no objects".into(),
-            ));
-        }
+        self.check_original().map_err(failed)?;
         let objects = self.objects();
         let objects = objects.ok_or_else(|| failed("quorate.objectStore.url is not set".into()))?;
         let copies = stream::iter(files).map(|Misplaced { from, to }| {

@@ -98,14 +98,7 @@ impl Coordinator {
 
     /// The address of the active RootCoord, and the revision at which it became active.
     async fn root_coord_session(&self) -> std::result::Result<Option<(String, i64)>, String> {
-        if let Some(reason) = self.consensus().possible_copy() {
-            return Err(reason.to_owned());
-        }
-        if self.state().is_drill() {
-            return Err(
-                "this cluster was restored as a drill, and does not contact Milvus".to_owned(),
-            );
-        }
+        self.check_original()?;
         let keys = MilvusKeys::new(self.settings().mode.root_path());
         let request = RangeRequest {
             key: keys.session("rootcoord").into(),

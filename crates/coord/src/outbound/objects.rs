@@ -109,15 +109,14 @@ pub trait Objects: Send + Sync + 'static {
     /// As for `delete`; or the marker cannot be read.
     async fn owner(&self) -> Result<Option<StoreOwner>, ObjectsError>;
 
-    /// Writes a marker with this cluster and number, if the store still belongs to `instead_of`. Read the owner
+    /// Writes this marker, if the store still belongs to `instead_of`. Read the owner
     /// afterwards, to see who won. This is also how a cluster renews its marker.
     ///
     /// # Errors
     /// As for `owner`; the marker may have been written all the same.
     async fn claim(
         &self,
-        cluster_id: &str,
-        store_id: i64,
+        claimant: &StoreOwner,
         instead_of: Option<&str>,
     ) -> Result<(), ObjectsError>;
 }
@@ -366,12 +365,11 @@ impl Objects for StoredObjects {
 
     async fn claim(
         &self,
-        cluster_id: &str,
-        store_id: i64,
+        claimant: &StoreOwner,
         instead_of: Option<&str>,
     ) -> Result<(), ObjectsError> {
         let claiming = async {
-            let claimed = self.marker.claim(cluster_id, store_id, instead_of).await;
+            let claimed = self.marker.claim(claimant, instead_of).await;
             claimed.map(drop).map_err(causes)
         };
         self.in_time("write", MARKER, claiming).await

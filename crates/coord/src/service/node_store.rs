@@ -62,8 +62,8 @@ impl Coordinator {
         scope: &Scope,
         request: &RegisterRequest,
     ) -> Result<Option<RegisterResponse>> {
-        if let Some(reason) = self.consensus().possible_copy() {
-            return Err(ApiError::NotReady(reason.to_owned()));
+        if let Some(reason) = self.checked_possible_copy(scope).await {
+            return Err(ApiError::NotReady(reason));
         }
         let seen = scope.owner.lock().clone();
         let (known, level, is_empty) = {

@@ -104,7 +104,12 @@ impl Model {
                 replaces_at: address.clone(),
                 ..HelloResponse::default()
             };
-            let probe = Some(Probe { hello, id }).filter(|_| !self.down.contains(&address));
+            let probe = Some(Probe {
+                hello,
+                id,
+                has_other_token: false,
+            })
+            .filter(|_| !self.down.contains(&address));
             observed.probe = Some((address, probe.ok_or(Rejected("refused".to_owned()))));
         }
         next_step(&self.roster(), &observed, request)

@@ -2,6 +2,7 @@
 
 use super::{Ctx, RejectReason, reject};
 use crate::command::CommandOutcome;
+use crate::feature::NAMED_HISTORY;
 use crate::pb;
 use crate::state::{Delta, State, StateChange, StateEvent};
 
@@ -30,7 +31,18 @@ pub(super) fn begin(
     let mut row = state.singleton;
     row.epoch = cmd.term;
     out.changes.push(StateChange::Singleton(row));
+    if state.feature_level() >= NAMED_HISTORY {
+        name_epoch(state, ctx, cmd.epoch_id, out);
+    }
     CommandOutcome::done()
+}
+
+fn name_epoch(state: &State, ctx: Ctx, id: u64, out: &mut Delta) {
+    if id != 0 {
+        let (term, index) = (ctx.pos.term, ctx.pos.index);
+        let history = state.history.with(pb::EpochStart { term, index, id });
+        out.changes.push(StateChange::History(history));
+    }
 }
 
 /// The leader may hand out timestamps below `bound`. The bound never goes back, so the next leader,
@@ -79,6 +91,7 @@ pub(super) fn reserve_ids(state: &State, cmd: &pb::ReserveIds, out: &mut Delta) 
 /// replica stops at it ([`crate::command::decode_entry`]).
 pub(super) fn raise_feature_level(
     state: &State,
+    ctx: Ctx,
     cmd: &pb::RaiseFeatureLevel,
     out: &mut Delta,
 ) -> CommandOutcome {
@@ -88,6 +101,10 @@ pub(super) fn raise_feature_level(
     let mut row = state.singleton;
     row.feature_level = cmd.level;
     out.changes.push(StateChange::Singleton(row));
+    // The epoch that completes an upgrade can last for months, so it needs a name, too.
+    if state.feature_level() < NAMED_HISTORY && cmd.level >= NAMED_HISTORY {
+        name_epoch(state, ctx, ctx.pos.wall_ms, out);
+    }
     CommandOutcome::done()
 }
 

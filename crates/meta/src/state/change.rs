@@ -127,6 +127,8 @@ pub enum StateChange {
     Members(pb::MembersRow),
     /// The cluster's origin and backup.
     Backup(Box<pb::BackupRow>),
+    /// The last leader epochs.
+    History(pb::History),
 }
 
 /// A row write as bytes. Keys have the table byte.
@@ -252,6 +254,7 @@ impl StateChange {
             StateChange::Replicas(row) => put(key::replicas(), row),
             StateChange::Members(row) => put(key::members(), row),
             StateChange::Backup(row) => put(key::backup(), row.as_ref()),
+            StateChange::History(row) => put(key::history(), row),
         })
     }
 }

@@ -55,6 +55,8 @@ pub mod table {
     pub const MEMBERS: u8 = 32;
     /// The one [`crate::pb::BackupRow`].
     pub const BACKUP: u8 = 33;
+    /// The one [`crate::pb::History`].
+    pub const HISTORY: u8 = 34;
     /// Tables of the store behind etcd's API, which names them itself: cold.
     pub const ETCD: RangeInclusive<u8> = 200..=209;
 }
@@ -85,6 +87,7 @@ pub fn table_name(table: u8) -> Option<&'static str> {
         table::REPLICAS => "replicas",
         table::MEMBERS => "members",
         table::BACKUP => "backup",
+        table::HISTORY => "leader epochs",
         _ => return None,
     })
 }
@@ -284,6 +287,11 @@ pub fn members() -> Vec<u8> {
 /// Key of the row with the cluster's origin and backup.
 pub fn backup() -> Vec<u8> {
     vec![table::BACKUP]
+}
+
+/// Key of the last leader epochs.
+pub fn history() -> Vec<u8> {
+    vec![table::HISTORY]
 }
 
 /// Ranges of keys, in order, that cover all rows in memory; an empty end means no end. Left out are the log files and

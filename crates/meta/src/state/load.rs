@@ -206,6 +206,7 @@ fn read_row(
         key::table::REPLICAS => StateChange::Replicas(decode!(pb::ReplicasRow)),
         key::table::MEMBERS => StateChange::Members(decode!(pb::MembersRow)),
         key::table::BACKUP => StateChange::Backup(Box::new(decode!(pb::BackupRow))),
+        key::table::HISTORY => StateChange::History(decode!(pb::History)),
         _ => return Err(fail("unknown table; written by a newer release?".into())),
     }))
 }

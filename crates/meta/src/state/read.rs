@@ -59,6 +59,11 @@ impl State {
         &self.backup
     }
 
+    /// The last leader epochs.
+    pub fn history(&self) -> &Arc<pb::History> {
+        &self.history
+    }
+
     /// Where the cluster with this ID is backed up, if a leader has recorded that.
     pub fn backup_destination(&self, cluster_id: &str) -> Option<&pb::BackupDestination> {
         let destination = self.backup.destination.as_ref();

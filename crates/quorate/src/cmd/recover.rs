@@ -34,6 +34,8 @@ struct RecoveredView {
     archive_index: Option<u64>,
     /// Where the replica's old files are kept.
     old_files: String,
+    /// Why the state may lack acknowledged writes.
+    warnings: Vec<String>,
 }
 
 pub(crate) async fn run(
@@ -71,6 +73,7 @@ pub(crate) async fn run(
         directory_index: newest.directory.index,
         archive_index: newest.archive.map(|it| it.index),
         old_files: old_files.display().to_string(),
+        warnings: newest.warnings.clone(),
     };
     let facts = format_pairs(vec![
         ("cluster", view.cluster_id.clone()),
@@ -84,7 +87,7 @@ pub(crate) async fn run(
         "Start this replica as before. It is now the only member.".to_owned(),
         "Start the other replicas with empty directories, and add each with `quorate member add`.".to_owned(),
     ];
-    steps.extend(object_store_steps(state, &view.old_cluster_id));
+    steps.extend(object_store_steps(&state, &view.old_cluster_id));
     steps.push("Delete the old files when you no longer need them.".to_owned());
     CommandOutput::new(
         &view,

@@ -64,7 +64,7 @@ pub(crate) async fn run(
 }
 
 /// What to do about the object store after a restore from cluster `old`; nothing if it had none.
-pub(super) fn object_store_steps(state: RestoredState, old: &str) -> Vec<String> {
+pub(super) fn object_store_steps(state: &RestoredState, old: &str) -> Vec<String> {
     let steps = [
         "Restart the data nodes and sidecars, which accept only the cluster that they started with.".to_owned(),
         "Run `quorate check --objects`.".to_owned(),

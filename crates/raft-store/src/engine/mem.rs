@@ -81,7 +81,7 @@ impl Bytes {
     }
 }
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 struct State {
     incarnation: u64,
     dbs: BTreeMap<String, Db>,
@@ -119,6 +119,14 @@ impl MemDisk {
             block.current.clone_from(&block.durable);
             block.unsynced.clear();
         }
+    }
+
+    /// A volume snapshot: another disk with what is synced on this one.
+    pub fn snapshot(&self) -> Arc<Self> {
+        let state = Mutex::new(self.lock().clone());
+        let copy = Arc::new(Self { state });
+        copy.crash();
+        copy
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {

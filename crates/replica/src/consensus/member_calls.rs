@@ -1,17 +1,21 @@
 //! Handles RPCs from other members. The bodies are openraft's messages, encoded with the store's codec.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
 use bytes::Bytes;
 use futures::stream::BoxStream;
 use futures::{Stream, StreamExt};
 use openraft::raft::AppendEntriesRequest;
 use openraft::vote::RaftLeaderId;
-use quorate_raft_store::codec::{self, CodecError};
+use quorate_meta::pb::History;
+use quorate_raft_store::codec;
 use quorate_raft_store::types::term_of;
 use quorate_raft_store::{SnapshotMeta, TypeConfig, Vote};
 
 use super::Consensus;
 use crate::incoming_snapshot::Receiving;
-use crate::transport::{CallKind, commits_a_later_term};
+use crate::transport::{CallKind, commits_a_later_term, trailer_of};
 
 /// Why a member gets no answer.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -27,7 +31,7 @@ pub enum RaftCallError {
     Snapshot(String),
 }
 
-fn malformed(error: CodecError) -> RaftCallError {
+fn malformed(error: impl std::fmt::Display) -> RaftCallError {
     RaftCallError::Malformed(error.to_string())
 }
 
@@ -35,12 +39,16 @@ fn stopped(error: impl std::fmt::Display) -> RaftCallError {
     RaftCallError::Unavailable(format!("raft: {error}"))
 }
 
+fn diverged() -> RaftCallError {
+    stopped("this replica and the sender have different histories")
+}
+
 fn broken(error: std::io::Error) -> RaftCallError {
     RaftCallError::Snapshot(error.to_string())
 }
 
 /// Log entries that a leader sends, or its heartbeat.
-pub struct AppendRequest(AppendEntriesRequest<TypeConfig>);
+pub struct AppendRequest(AppendEntriesRequest<TypeConfig>, Option<History>);
 
 impl AppendRequest {
     /// Decodes a message.
@@ -55,7 +63,7 @@ impl AppendRequest {
                     .into(),
             ));
         }
-        Ok(Self(request))
+        Ok(Self(request, trailer_of(body).map_err(malformed)?))
     }
 
     /// Whether it brings entries, which need room on the disk.
@@ -102,21 +110,29 @@ impl Consensus {
         &self,
         requests: impl Stream<Item = AppendRequest> + Send + 'static,
     ) -> BoxStream<'static, Result<Bytes, RaftCallError>> {
-        let requests = requests.map(|AppendRequest(request)| request);
-        let own = self.clone();
-        let requests = requests.take_while(move |request| {
+        let is_rejected = Arc::new(AtomicBool::new(false));
+        let rejects = is_rejected.clone();
+        let requests = requests.scan(self.clone(), move |own, AppendRequest(request, history)| {
             let entries = request.entries.iter().map(|entry| entry.log_id);
             let named = entries
                 .chain(request.prev_log_id)
                 .chain(request.leader_commit);
-            std::future::ready(own.shares_history(&request.vote, named))
+            let is_shared = own.shares_history(&request.vote, history, named);
+            rejects.store(!is_shared, Ordering::Relaxed);
+            std::future::ready(is_shared.then_some(request))
         });
         let answers = self.respond_to_appends(requests);
         let encoded = answers.map(|answer| {
             let answer = answer.map_err(stopped)?;
             Ok(codec::encode_stream_append(&answer))
         });
-        encoded.boxed()
+        // After a normal end, the leader would retry without a pause.
+        let rejection = std::iter::from_fn(move || {
+            is_rejected
+                .swap(false, Ordering::Relaxed)
+                .then(|| Err(diverged()))
+        });
+        encoded.chain(futures::stream::iter(rejection)).boxed()
     }
 
     /// Number of the first chunk of a snapshot that is missing here. Earlier ones may have been received before.
@@ -134,9 +150,10 @@ impl Consensus {
         meta: &[u8],
     ) -> Result<IncomingSnapshot<'_>, RaftCallError> {
         let vote = codec::decode_vote(vote).map_err(malformed)?;
+        let history = trailer_of(meta).map_err(malformed)?;
         let meta = codec::decode_snapshot_meta(meta).map_err(malformed)?;
-        if !self.shares_history(&vote, meta.last_log_id) {
-            return Err(stopped("this replica has diverged from the leader"));
+        if !self.shares_history(&vote, history, meta.last_log_id) {
+            return Err(diverged());
         }
         Ok(IncomingSnapshot {
             consensus: self,

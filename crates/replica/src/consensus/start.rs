@@ -66,7 +66,7 @@ impl Consensus {
         let settings = settings::openraft(&start.cluster_id, &start.settings)
             .validate()
             .map_err(|error| StartError::Settings(error.to_string()))?;
-        let network = start.network.with_transfers(store.transfers());
+        let network = start.network.with_store(&store);
         let (acks, handovers, links) = (network.acks(), network.handovers(), network.links());
         let log = Opaque::new(start.log.monitor());
         let raft = Raft::new(
@@ -102,7 +102,7 @@ impl Consensus {
             resigned: Arc::default(),
             read_only: Arc::default(),
             incoming: Incoming::default(),
-            fork: Arc::default(),
+            forks: Arc::default(),
         };
         let own = consensus.clone();
         tokio::spawn(async move { run_restarting("heartbeats", || own.send_heartbeats()).await });

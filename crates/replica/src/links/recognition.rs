@@ -4,6 +4,7 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use quorate_planted::planted;
 use quorate_rpc::proto::quorate::peer::PeerProcess;
 use tokio::time::Instant;
 
@@ -12,11 +13,13 @@ pub(super) const SETTLED: Duration = Duration::from_secs(5);
 
 /// Why this process does not use its connection to a peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub(super) enum Unrecognized {
+pub enum Unrecognized {
+    /// Another process runs as this member.
     #[error(
         "it is connected to another process with this replica's ID, so this one may run on a copy of the data directory"
     )]
     Duplicate,
+    /// This process may be a copy, and the peer has not connected to it.
     #[error(
         "it has not found this process at the replica's registered peer address; check that address and DNS"
     )]
@@ -24,9 +27,12 @@ pub(super) enum Unrecognized {
 }
 
 /// `found` is what the peer finds at this member's address. Without `needs_proof`, it need not reach that address.
-fn check(own: u64, found: Option<PeerProcess>, needs_proof: bool) -> Result<(), Unrecognized> {
+///
+/// # Errors
+/// Why the process `own` must not act as the member.
+pub fn check(own: u64, found: Option<PeerProcess>, needs_proof: bool) -> Result<(), Unrecognized> {
     match found {
-        Some(found) if found.process_id == own => Ok(()),
+        Some(found) if found.process_id == own || planted("copies-recognized") => Ok(()),
         Some(found) if found.is_running => Err(Unrecognized::Duplicate),
         Some(_) if needs_proof => Err(Unrecognized::Unproven),
         _ => Ok(()),

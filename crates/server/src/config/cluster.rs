@@ -56,4 +56,32 @@ impl InitialCluster {
             false => format!("{} with token {:?}", self.members.join(","), self.token),
         }
     }
+
+    /// Whether another replica's [`description`](Self::description) has a different token. The lists differ whenever
+    /// a cluster has grown.
+    pub(crate) fn has_other_token(&self, description: &str) -> bool {
+        let token = |text: &str| Some(text.split_once(" with token ")?.1.to_owned());
+        token(description)
+            .zip(token(&self.description()))
+            .is_some_and(|(other, own)| other != own)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn tokens_are_compared_only_if_both_replicas_bootstrap() {
+        let cluster = |members: &[&str], token: &str| InitialCluster {
+            members: members.iter().map(ToString::to_string).collect(),
+            token: token.to_owned(),
+            ..Default::default()
+        };
+        let differs =
+            |other: InitialCluster| cluster(&["a"], "x").has_other_token(&other.description());
+        assert!(differs(cluster(&["a"], "y")));
+        assert!(!differs(cluster(&["a", "b"], "x")));
+        assert!(!differs(cluster(&[], "y")));
+    }
 }

@@ -187,25 +187,28 @@ pub async fn find_newest(
     comparing.await.map_err(RecoveryError::Archive)
 }
 
+/// Describes the members of a cluster that respond at these peer addresses.
+pub async fn running_members(config: &Config, cluster_id: &str, peers: &[String]) -> Vec<String> {
+    // Without the replica's settings, only members without TLS can be found.
+    let options = PortSecurity::read(config)
+        .map(|it| it.peers)
+        .unwrap_or_default();
+    let requests = peers.iter().map(async |address| {
+        let hello = peer::hello(address, &options, HELLO_TIMEOUT).await.ok()?;
+        (hello.cluster_id == cluster_id).then(|| format!("replica {} at {address}", hello.node_id))
+    });
+    join_all(requests).await.into_iter().flatten().collect()
+}
+
 /// Fails if another member of the cluster responds: it may have newer entries, or be part of a quorum.
 async fn reject_running_members(
     config: &Config,
     own: &DataDirIdentity,
     members: &[(MemberId, Member)],
 ) -> Result<(), RecoveryError> {
-    // Without the replica's settings, only members without TLS can be found.
-    let options = PortSecurity::read(config)
-        .map(|it| it.peers)
-        .unwrap_or_default();
     let others = members.iter().filter(|(id, _)| *id != own.node_id);
-    let requests = others.map(async |(_, member)| {
-        let hello = peer::hello(&member.peer_addr, &options, HELLO_TIMEOUT)
-            .await
-            .ok()?;
-        (hello.cluster_id == own.cluster_id)
-            .then(|| format!("replica {} at {}", hello.node_id, member.peer_addr))
-    });
-    let running: Vec<String> = join_all(requests).await.into_iter().flatten().collect();
+    let others: Vec<String> = others.map(|(_, it)| it.peer_addr.clone()).collect();
+    let running = running_members(config, &own.cluster_id, &others).await;
     match running.is_empty() {
         true => Ok(()),
         false => Err(RecoveryError::Rejected(format!(

@@ -5,7 +5,8 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_raft_store::{REJOIN, ScrubError, StateMark, background_pace};
+use quorate_admin::alarm::Alarm;
+use quorate_raft_store::{MemberId, REJOIN, ScrubError, StateMark, background_pace};
 use tokio_util::sync::CancellationToken;
 
 use super::state_verdict::{StateVerdict, verdict};
@@ -21,7 +22,6 @@ const FIRST_VERIFY: Duration = Duration::from_secs(600);
 /// Waits until a majority of the voters agrees on a state that differs from this replica's. Returns the reason.
 pub(super) async fn wait_diverged(host: &Host, replica: &Replica) -> String {
     let consensus = replica.consensus();
-    let mut disputed = false;
     let mut tick = tokio::time::interval(COMPARE_INTERVAL);
     loop {
         tick.tick().await;
@@ -35,16 +35,13 @@ pub(super) async fn wait_diverged(host: &Host, replica: &Replica) -> String {
         let state = consensus.store();
         let of_entries = verdict(&state.marks(), &marks, quorum);
         let of_rows = verdict(&state.machine().checks().hashes(), &row_hashes, quorum);
-        match of_entries.max(of_rows) {
-            StateVerdict::Agreed => disputed = false,
-            StateVerdict::Disputed(index) if !disputed => {
-                disputed = true;
-                tracing::error!(
-                    index,
-                    "another replica has a different state at the same log index; `quorate check --full` shows which"
-                );
-            }
-            StateVerdict::Disputed(_) => {}
+        let dispute = match of_entries.max(of_rows) {
+            StateVerdict::Agreed => rival(replica).map(|id| {
+                format!("replica {id} leads another history of this cluster; stop the side that was copied or rolled back")
+            }),
+            StateVerdict::Disputed(index) => Some(format!(
+                "another replica has a different state at log index {index}; `quorate check --full` shows which"
+            )),
             StateVerdict::Outvoted(index) => {
                 let reason = format!(
                     "the state in {} differs from that of the other replicas; it diverged at or before log index \
@@ -54,8 +51,24 @@ pub(super) async fn wait_diverged(host: &Host, replica: &Replica) -> String {
                 markers::OUT_OF_SERVICE.write_reason(host.data_dir(), &reason);
                 return reason;
             }
-        }
+        };
+        host.alarms().set(Alarm::StateDiffers, dispute);
     }
+}
+
+/// A member that sends the entries of another history, or leads in the same term as this replica.
+fn rival(replica: &Replica) -> Option<MemberId> {
+    replica.consensus().rival().or_else(|| {
+        let term = replica.consensus().leading_term()?;
+        replica
+            .health()
+            .peer_reports()
+            .into_iter()
+            .find_map(|(id, (_, report))| {
+                let status = report.status.as_ref()?;
+                (status.leading && status.term == term && status.leader_id == id.0).then_some(id)
+            })
+    })
 }
 
 /// Scrubs all files periodically. Returns the reason once the log or the state is found to be corrupt.

@@ -106,6 +106,7 @@ fn alarms(verdict: &Verdict) -> Vec<Finding> {
                 Alarm::ReadOnly
                 | Alarm::QuotaFull
                 | Alarm::FilesMissing
+                | Alarm::StateDiffers
                 | Alarm::BackupUnverified => Critical,
                 _ => Warning,
             },

@@ -125,7 +125,8 @@ impl PeerService {
                 .ancestors
                 .iter()
                 .any(|it| it.cluster_id == sender);
-            (descends && !state.is_drill()).then_some(own.peer_addr)
+            (descends && !state.is_drill() && !planted("ancestors-unfenced"))
+                .then_some(own.peer_addr)
         });
         checking.await.ok()?
     }

@@ -72,7 +72,15 @@ impl Peers for GrpcPeers {
             };
         }
         let id = is_own.then_some(MemberId(hello.node_id));
-        Ok(Probe { hello, id })
+        let has_other_token = self
+            .config
+            .initial_cluster
+            .has_other_token(&hello.initial_cluster);
+        Ok(Probe {
+            hello,
+            id,
+            has_other_token,
+        })
     }
 
     async fn join(&self, address: &str, request: JoinRequest) -> Result<()> {

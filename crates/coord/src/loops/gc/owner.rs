@@ -5,14 +5,14 @@
 //!
 //! The marker also contains a store ID, which is replicated. A replica that is configured with a different store than
 //! the others detects this from the ID, and does not claim that store.
+//!
+//! A copy of the cluster has both IDs, so the marker also names a position in the owner's history.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_meta::command::Command;
 use quorate_meta::{RejectReason, feature, pb};
 use quorate_objects::StoreOwner;
-use tokio::time::Instant;
 
 use super::{ALL, Gc, orphans, store_failed};
 use crate::coordinator::Coordinator;
@@ -20,12 +20,10 @@ use crate::error::{ApiError, Result};
 use crate::leader::Scope;
 use crate::leader::{ELSEWHERE, StoreOwnership};
 
-/// Time between two attempts to find the owner while the store does not answer.
-const PAUSE: Duration = Duration::from_secs(10);
-/// Time between two checks whether all replicas support the store's number on the log.
-const LEVEL_PAUSE: Duration = Duration::from_secs(1);
-/// Time between two renewals of the marker by the leader.
-const RENEWAL: Duration = Duration::from_secs(300);
+/// How many epochs a marker lists.
+const MARKER_EPOCHS: usize = 32;
+/// A clone begins its first epoch within this many entries.
+const CLONE_LEAD_MAX: usize = 16;
 /// A cluster that wrote its marker within this time is alive. Five renewals may fail.
 const FRESH: Duration = Duration::from_secs(1800);
 
@@ -41,6 +39,13 @@ fn judge(marker: Option<&StoreOwner>, own: &str, known: i64) -> StoreOwnership {
         }
         _ => StoreOwnership::Elsewhere,
     }
+}
+
+/// Whether a marker of this cluster names a position that the leader, which has applied `applied`, has not passed.
+fn is_forked(marker: &StoreOwner, history: &pb::History, applied: u64) -> bool {
+    let is_unknown =
+        |id: &u64| marker.log_index > applied || history.contradicts(marker.log_index, *id);
+    marker.epochs.first().is_some_and(is_unknown)
 }
 
 impl Coordinator {
@@ -71,12 +76,62 @@ async fn read(gc: &Gc<'_>) -> Result<(StoreOwnership, Option<StoreOwner>)> {
     let marker = gc.objects.owner().await.map_err(store_failed)?;
     let own = gc.coordinator.consensus().cluster_id();
     let known = gc.coordinator.state().store_id();
-    Ok((judge(marker.as_ref(), &own, known), marker))
+    let owner = judge(marker.as_ref(), &own, known);
+    let applied = gc.coordinator.node.applied_index();
+    let history = gc.coordinator.state().history().clone();
+    let (StoreOwnership::Own(store_id), Some(forked)) = (
+        &owner,
+        marker
+            .as_ref()
+            .filter(|it| is_forked(it, &history, applied)),
+    ) else {
+        return Ok((owner, marker));
+    };
+    // A deposed leader may have read its successor's marker.
+    gc.scope.confirm().await?;
+    // The other side has ended an epoch that still lasts here, so it has started from a copy.
+    if history
+        .epochs
+        .last()
+        .is_some_and(|current| forked.epochs[1..].contains(&current.id))
+    {
+        tracing::error!(
+            "a clone of this cluster has claimed the object store; taking it back. Stop the clone"
+        );
+        // If this cluster has been idle since the copy, its position is still a part of the clone's history.
+        for _ in (applied..forked.log_index).take(CLONE_LEAD_MAX) {
+            gc.scope
+                .propose_fenced(Command::ReserveIds(pb::ReserveIds { count: 1 }))
+                .await?;
+        }
+        write(gc, *store_id, Some(&own)).await?;
+        return Ok((owner, marker));
+    }
+    Ok((StoreOwnership::Forked(own), marker))
+}
+
+/// Writes the marker if the store still belongs to `instead_of`.
+async fn write(gc: &Gc<'_>, store_id: i64, instead_of: Option<&str>) -> Result<()> {
+    let mut marker = StoreOwner::new(&gc.coordinator.consensus().cluster_id(), store_id);
+    marker.log_index = gc.coordinator.node.applied_index();
+    let history = gc.coordinator.state().history().clone();
+    let begun = history
+        .epochs
+        .iter()
+        .rev()
+        .filter(|it| it.index <= marker.log_index);
+    marker.epochs = begun.take(MARKER_EPOCHS).map(|it| it.id).collect();
+    gc.scope.confirm().await?;
+    gc.objects
+        .claim(&marker, instead_of)
+        .await
+        .map_err(store_failed)
 }
 
 /// Remembers the owner in the scope, and logs a problem once.
 fn remember(gc: &Gc<'_>, owner: StoreOwnership) -> StoreOwnership {
     let before = gc.scope.owner.lock().replace(owner.clone());
+    gc.coordinator.update_may_be_copy(gc.scope);
     if before.as_ref() != Some(&owner)
         && let Some((alarm, text)) = owner.alarm()
     {
@@ -99,22 +154,23 @@ pub(super) async fn claim_if_known(gc: &Gc<'_>) -> Result<StoreOwnership> {
     claim(gc, 0, None).await
 }
 
-/// Writes the marker if the store still belongs to `instead_of`. With `store_id` 0 the store gets a new number.
-async fn claim(gc: &Gc<'_>, store_id: i64, instead_of: Option<&str>) -> Result<StoreOwnership> {
+/// Writes the marker, and returns who owns the store then. With `store_id` 0 the store gets a new number.
+pub(super) async fn claim(
+    gc: &Gc<'_>,
+    store_id: i64,
+    instead_of: Option<&str>,
+) -> Result<StoreOwnership> {
     let store_id = match store_id {
         // A new timestamp: no other cluster uses this number, and this one never has.
         0 => i64::try_from(gc.scope.clock.alloc(1).await?.0).unwrap_or(i64::MAX),
         known => known,
     };
-    let own = gc.coordinator.consensus().cluster_id();
-    gc.scope.confirm().await?;
-    let claimed = gc.objects.claim(&own, store_id, instead_of).await;
-    claimed.map_err(store_failed)?;
+    write(gc, store_id, instead_of).await?;
     read_ownership(gc).await
 }
 
 /// Puts the store's number on the log, once every replica supports that.
-async fn record(gc: &Gc<'_>, store_id: i64) -> Result<()> {
+pub(super) async fn record(gc: &Gc<'_>, store_id: i64) -> Result<()> {
     let (level, known) = {
         let state = gc.coordinator.state();
         (state.feature_level(), state.store_id())
@@ -144,12 +200,17 @@ pub(crate) async fn claim_by_order(
 ) -> Result<()> {
     let refused = |why: String| Err(ApiError::Rejected(RejectReason::IllegalState, why));
     let gc = Gc::of(coordinator, scope)?;
+    if let Some(reason) = coordinator.consensus().possible_copy() {
+        return refused(reason.to_owned());
+    }
     gc.lead().await?;
     let (owner, marker) = read(&gc).await?;
     let store_id = marker.as_ref().map_or(0, |marker| marker.store_id);
     let adopted = match (&owner, &marker) {
-        (StoreOwnership::Other(id), _) if from != Some(id) => return refused(owner.reason()),
-        (StoreOwnership::Other(id), Some(marker)) => {
+        (StoreOwnership::Other(id) | StoreOwnership::Forked(id), _) if from != Some(id) => {
+            return refused(owner.reason());
+        }
+        (StoreOwnership::Other(id) | StoreOwnership::Forked(id), Some(marker)) => {
             if !force {
                 may_take_over(&gc, marker).await?;
             }
@@ -224,76 +285,13 @@ pub(crate) async fn may_end_restore(coordinator: &Coordinator, scope: &Scope) ->
     }
 }
 
-/// Finds the owner when an epoch begins, so that a new cluster's store is claimed before there are rows. Renews the
-/// marker from then on.
-pub(crate) async fn run(coordinator: Arc<Coordinator>, scope: Arc<Scope>) {
-    let kept = async {
-        let mut settled = false;
-        let mut next = Instant::now();
-        loop {
-            let Ok(gc) = Gc::of(&coordinator, &scope) else {
-                return;
-            };
-            if Instant::now() >= next {
-                let kept = keep(&gc, settled).await;
-                settled |= kept.is_ok();
-                if let Err(error) = &kept {
-                    tracing::info!(%error, "failed to determine the owner of the object store; will retry");
-                    scope.owner.lock().get_or_insert(StoreOwnership::Unknown);
-                }
-                next = Instant::now() + if kept.is_ok() { RENEWAL } else { PAUSE };
-            }
-            let own = match *scope.owner.lock() {
-                Some(StoreOwnership::Own(store_id)) => store_id,
-                _ => 0,
-            };
-            if let Err(error) = record(&gc, own).await {
-                tracing::info!(%error, "failed to record the object store's ID in the Raft log; will retry");
-            }
-            let waits = own != 0 && coordinator.state().store_id() == 0;
-            let pause = if waits { LEVEL_PAUSE } else { PAUSE };
-            tokio::time::sleep(pause.min(next.saturating_duration_since(Instant::now()))).await;
-        }
-    };
-    tokio::select! {
-        biased;
-        () = scope.cancel.cancelled() => {}
-        () = kept => {}
-    }
-}
-
-/// Finds out which cluster owns the store, and renews the marker if it is this one.
-async fn keep(gc: &Gc<'_>, settled: bool) -> Result<()> {
-    let before = gc.scope.owner.lock().clone();
-    let owner = match settled {
-        false => claim_if_known(gc).await?,
-        // Listing all objects is left to the scans of garbage collection.
-        true => read_ownership(gc).await?,
-    };
-    let StoreOwnership::Own(store_id) = owner else {
-        return Ok(());
-    };
-    let own = gc.coordinator.consensus().cluster_id();
-    claim(gc, store_id, Some(&own)).await?;
-    if before.as_ref() != Some(&owner) {
-        tracing::info!("the object store belongs to this cluster");
-    }
-    Ok(())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
     fn a_store_is_known_by_whose_it_is_and_by_its_number() {
-        let marker = |cluster_id: &str, store_id| {
-            Some(StoreOwner {
-                cluster_id: cluster_id.to_owned(),
-                store_id,
-                written_ms: 0,
-            })
-        };
+        let marker = |cluster_id: &str, store_id| Some(StoreOwner::new(cluster_id, store_id));
         for (marker, known, owner) in [
             (None, 0, StoreOwnership::Nobody),
             (None, 7, StoreOwnership::Elsewhere),

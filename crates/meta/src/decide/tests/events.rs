@@ -36,6 +36,7 @@ fn begin(term: u64, node_id: u64, handed_over: &str) -> Command {
         node_id,
         wall_ms: 5000,
         handed_over: handed_over.into(),
+        epoch_id: 0,
     })
 }
 

@@ -17,6 +17,7 @@ fn any_command() -> impl Strategy<Value = Command> {
             Command::BeginEpoch(pb::BeginEpoch {
                 term,
                 node_id,
+                epoch_id: node_id,
                 ..Default::default()
             })
         }),

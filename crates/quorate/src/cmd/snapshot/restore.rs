@@ -5,8 +5,8 @@ use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
 use quorate_backup::{
-    Catalog, Destination, InitialMember, Position, RestorePlan, RestorePoint, RestoreSource,
-    RestoreStep, RestoredState, Target, Until, restore_file,
+    Catalog, Destination, InitialMember, Newest, Position, RestorePlan, RestorePoint,
+    RestoreSource, RestoreStep, RestoredState, Target, Until, restore_file,
 };
 use quorate_runtime::stderr::tell;
 use quorate_server::recovery;
@@ -73,6 +73,7 @@ struct Restored {
     /// The restored state: the snapshot's, unless the log was replayed.
     index: u64,
     time_ms: u64,
+    warnings: Vec<String>,
 }
 
 /// What was restored, and from where.
@@ -92,8 +93,7 @@ enum Kind {
         /// The target has clusters that the new one does not replace.
         has_rivals: bool,
     },
-    /// With the account of what was taken.
-    Directory(String),
+    Directory(Box<Newest>),
 }
 
 /// A restore with all defaults filled in.
@@ -281,8 +281,23 @@ impl Job<'_> {
         Ok(Outcome {
             state: restored.await.map_err(CliError::failed)?,
             plan,
-            from: Kind::Directory(recovery::describe(&newest)),
-            source: newest.source,
+            source: newest.source.clone(),
+            from: Kind::Directory(Box::new(newest)),
+        })
+    }
+
+    /// A warning if members of the old cluster respond. It is not an error, because they may be stopped afterwards.
+    async fn running_original(&self, outcome: &Outcome) -> Option<String> {
+        if self.args.drill {
+            return None;
+        }
+        let (config, old) = (&self.access.config, &outcome.source.cluster_id);
+        let running = recovery::running_members(config, old, &outcome.state.old_peers).await;
+        (!running.is_empty()).then(|| {
+            format!(
+                "the old cluster is still running: {}. Stop it before you start the new one, or restore with --drill",
+                running.join(", ")
+            )
         })
     }
 
@@ -328,7 +343,7 @@ impl Job<'_> {
                     .to_owned(),
             );
         }
-        steps.extend(object_store_steps(outcome.state, old));
+        steps.extend(object_store_steps(&outcome.state, old));
         steps
     }
 }
@@ -365,6 +380,14 @@ pub(super) async fn run(
         Kind::Target { snapshot, .. } => snapshot,
         _ => state,
     };
+    let mut warnings = Vec::from_iter(
+        job.running_original(&outcome)
+            .await
+            .inspect(|it| tell!("warning: {it}")),
+    );
+    if let Kind::Directory(newest) = &outcome.from {
+        warnings.extend_from_slice(&newest.warnings);
+    }
     let view = Restored {
         cluster_id: outcome.plan.cluster_id.clone(),
         node_id: outcome.plan.node_id.0,
@@ -376,6 +399,7 @@ pub(super) async fn run(
         snapshot_cluster_id: outcome.source.cluster_id.clone(),
         index: state.index,
         time_ms: state.ms,
+        warnings,
     };
     let mut facts = vec![
         ("cluster", view.cluster_id.clone()),
@@ -383,7 +407,7 @@ pub(super) async fn run(
         ("directory", view.data_dir.clone()),
         ("from cluster", view.snapshot_cluster_id.clone()),
     ];
-    let mut lost = ROLLED_BACK;
+    let mut lost = ROLLED_BACK.to_owned();
     match &outcome.from {
         Kind::File => facts.push(("snapshot taken", snapshot.to_string())),
         Kind::Target { latest, .. } => {
@@ -398,7 +422,7 @@ pub(super) async fn run(
                 ));
             }
         }
-        Kind::Directory(account) => lost = account,
+        Kind::Directory(newest) => lost = recovery::describe(newest),
     }
     let text = format!(
         "{}\n\n{lost}\n\n{}",

@@ -9,6 +9,7 @@ mod plan;
 mod rig;
 
 pub use disk::SETTINGS as DISK_SETTINGS;
+pub use foreign::status_at;
 pub use plan::{Aim, Fault, View, plan};
 pub use rig::{Rig, Violation, WIPE_VARIABLES};
 

@@ -1,6 +1,7 @@
 //! Uses and breaks a cluster on its own hosts for some minutes, then judges it.
 
 mod choice;
+mod copies;
 mod keys;
 mod lost_disks;
 mod lost_quorum;
@@ -87,16 +88,22 @@ enum Nemesis {
     Round(Kind),
     LostDisks,
     LostQuorum,
+    Copies,
 }
 
 fn nemesis(name: &str) -> Result<Nemesis, String> {
     match name {
         lost_disks::NAME => Ok(Nemesis::LostDisks),
         lost_quorum::NAME => Ok(Nemesis::LostQuorum),
-        _ => name
-            .parse()
-            .map(Nemesis::Round)
-            .map_err(|known| format!("{known}, {}, {}", lost_disks::NAME, lost_quorum::NAME)),
+        copies::NAME => Ok(Nemesis::Copies),
+        _ => name.parse().map(Nemesis::Round).map_err(|known| {
+            format!(
+                "{known}, {}, {}, {}",
+                lost_disks::NAME,
+                lost_quorum::NAME,
+                copies::NAME
+            )
+        }),
     }
 }
 
@@ -178,10 +185,18 @@ async fn all(
             return Ok(false);
         }
     }
+    if is_wanted(Nemesis::Copies)
+        && !report(
+            copies::NAME,
+            copies::run(programs, seed, folder, logs).await,
+        )
+    {
+        return Ok(false);
+    }
     let mut rng = StdRng::seed_from_u64(seed);
     let named = args.nemeses.iter().filter_map(|nemesis| match nemesis {
         Nemesis::Round(kind) => Some(*kind),
-        Nemesis::LostDisks | Nemesis::LostQuorum => None,
+        Nemesis::LostDisks | Nemesis::LostQuorum | Nemesis::Copies => None,
     });
     let mut kinds: Vec<Kind> = named.collect();
     if kinds.is_empty() && !args.nemeses.is_empty() {

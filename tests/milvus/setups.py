@@ -93,6 +93,7 @@ SETUPS = {
         True,
         {**FOLLOW, **SHORT_SESSIONS},
     ),
+    "volumes": Setup("Milvus on restored and cloned volumes", Quorate, STANDALONE, True, {**FOLLOW, **SHORT_SESSIONS}),
     "lost-disks-store": Setup("Milvus on Quorate, which loses every disk", Quorate, STANDALONE, False, SHORT_SESSIONS),
     "doctor": Setup("Milvus on Quorate, with the doctor", Quorate, STANDALONE, False, {**MANY_SEGMENTS, **QUICK_GC}),
     "doctor-etcd": Setup("Milvus on etcd, with the doctor", Etcd, STANDALONE, False, {**MANY_SEGMENTS, **QUICK_GC}),

@@ -31,6 +31,7 @@ from setups import S3, SETUPS, run
 from stalled_disks import stall_disks
 from takeover import move_and_return
 from trial import use_while_failing
+from volumes import use_volume_snapshots
 
 RECORDED = os.path.join(os.path.dirname(__file__), "answers.jsonl")
 # The lines that Milvus on etcd has instead when its files are in a bucket.
@@ -43,7 +44,7 @@ TAKEOVERS = ["takeover", "takeover-standalone"]
 PARTS = ["store", "standalone", "secured", "cluster", *TAKEOVERS, "backup", "handoff"]
 PARTS += [name + S3 for name in ("standalone", "cluster", "takeover", "backup")]
 LOST_DISKS = ["lost-disks", "lost-disks-store"]
-PARTS += [name + S3 for name in LOST_DISKS]
+PARTS += [name + S3 for name in [*LOST_DISKS, "volumes"]]
 PARTS += ["doctor", "doctor-etcd" + S3, "doctor-datacoord", "doctor-restarts"]
 PARTS += ["model", "model-cluster"]
 PARTS += ["stalled-disks", "store-faults", "standalone-faults", "cluster-faults"]
@@ -181,6 +182,7 @@ def run_parts(options, folder):
     uses.update(dict.fromkeys(["doctor", "doctor-etcd"], lambda *both: examine_milvus(options.quorate, *both)))
     uses["doctor-datacoord"] = lambda *both: examine_datacoord(options.quorate, *both)
     uses["doctor-restarts"] = lambda *both: confirm_severities(options.quorate, *both)
+    uses["volumes"] = use_volume_snapshots
     uses["doctor-fixture"] = record
     for name in PARTS + MORE_PARTS:
         setup = name.removesuffix(S3)

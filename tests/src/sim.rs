@@ -10,6 +10,7 @@ mod check;
 pub mod client;
 pub mod clocks;
 mod compactor;
+mod copies;
 pub mod data_node;
 pub mod deleter;
 mod drainer;
@@ -58,6 +59,7 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 use client::Session;
+use copies::CopyFault;
 use data_node::DataNode;
 use deleter::Deleter;
 use fault::Nemesis;
@@ -186,7 +188,7 @@ impl Report {
 /// Runs a plan.
 pub fn run(plan: Plan) -> Report {
     if plan.nemesis && plan.trap.is_none() && plan.sabotage.is_none() {
-        let violations = run_liveness(plan);
+        let violations = [run_liveness(plan), run_copies(plan)].concat();
         if !violations.is_empty() {
             return broken_off(plan.seed, violations);
         }
@@ -212,6 +214,17 @@ pub fn run_liveness(plan: Plan) -> Vec<String> {
             () = liveness::run(world.clone(), plan.replicas) => {}
             () = world.until_violated() => {}
         }
+        world.violations()
+    });
+    ended.unwrap_or_else(|problem| vec![problem])
+}
+
+/// Runs only the part of a plan that copies or rolls back disks. Consecutive seeds take turns with the faults.
+pub fn run_copies(plan: Plan) -> Vec<String> {
+    let fault = CopyFault::ALL[(plan.seed % CopyFault::ALL.len() as u64) as usize];
+    let ended = on_a_thread(plan.seed, move || async move {
+        let world = Arc::new(World::new(plan.seed, plan.print));
+        copies::run(cluster(&world, plan.replicas, None, None, true), fault).await;
         world.violations()
     });
     ended.unwrap_or_else(|problem| vec![problem])

@@ -222,7 +222,7 @@ impl Replica {
 }
 
 /// The status of the replica at an address, whatever its cluster.
-pub(super) async fn status_at(address: &str) -> Option<StatusResponse> {
+pub async fn status_at(address: &str) -> Option<StatusResponse> {
     let mut replica = AdminClient::new(connect_lazy(address, &ChannelOptions::default()).ok()?);
     let response = tokio::time::timeout(TIMEOUT, replica.status(StatusRequest {})).await;
     Some(response.ok()?.ok()?.into_inner())

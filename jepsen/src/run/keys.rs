@@ -41,6 +41,21 @@ impl Writers {
         }
     }
 
+    /// Waits until this many more writes are acknowledged.
+    pub async fn wait_for(&self, writes: usize) -> Result<()> {
+        let count = || {
+            self.acknowledged
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner)
+                .len()
+        };
+        let goal = count() + writes;
+        until("writes are acknowledged", async || {
+            Ok((count() >= goal).then_some(()))
+        })
+        .await
+    }
+
     pub async fn stop(mut self) -> Acknowledged {
         self.tasks.shutdown().await;
         let acknowledged = self.acknowledged.lock();

@@ -7,7 +7,7 @@ use std::process::{Command, ExitCode, Stdio};
 use std::time::Instant;
 
 use quorate_tests::sim::runner::first_failure;
-use quorate_tests::sim::{Plan, run_liveness};
+use quorate_tests::sim::{Plan, run_copies, run_liveness};
 
 /// The variable that chooses a bug.
 const CHOSEN: &str = "QUORATE_BUG";
@@ -21,6 +21,7 @@ const SEEDS_SOUND: u64 = 10;
 const SHOWN: usize = 110;
 
 const LIVENESS_BUGS: [&str; 3] = ["endless-transfer", "unchecked-removal", "invited-twice"];
+const COPY_BUGS: [&str; 3] = ["copies-recognized", "forks-unchecked", "unnamed-history"];
 
 /// Every planted bug, and what it does.
 const BUGS: &[(&str, &str)] = &[
@@ -122,6 +123,18 @@ const BUGS: &[(&str, &str)] = &[
         "archive-waits-until-full",
         "a piece of the log is archived only when it is full",
     ),
+    (
+        "copies-recognized",
+        "a copy of a member acts as that member",
+    ),
+    (
+        "forks-unchecked",
+        "a follower accepts the entries of another history",
+    ),
+    (
+        "unnamed-history",
+        "histories are compared by terms and indexes alone",
+    ),
 ];
 
 /// Runs seeds until one fails, and prints the seed and the violation.
@@ -131,10 +144,14 @@ fn seek(jobs: usize) -> ExitCode {
         Some(_) => &plans[..],
         None => &plans[..usize::try_from(SEEDS_SOUND).unwrap_or(1)],
     };
-    // The part without a workload is much shorter, so it is tried first for the bugs that it is meant to find.
-    let is_early = std::env::var(CHOSEN).is_ok_and(|bug| LIVENESS_BUGS.contains(&&*bug));
-    let fails = |plan: &Plan| !run_liveness(*plan).is_empty();
-    let first = is_early.then(|| plans.iter().position(fails)).flatten();
+    // The parts without a workload are much shorter, so they are tried first for the bugs that they are meant to find.
+    let first_failing =
+        |part: fn(Plan) -> Vec<String>| plans.iter().position(|plan| !part(*plan).is_empty());
+    let first = match std::env::var(CHOSEN).as_deref() {
+        Ok(bug) if LIVENESS_BUGS.contains(&bug) => first_failing(run_liveness),
+        Ok(bug) if COPY_BUGS.contains(&bug) => first_failing(run_copies),
+        _ => None,
+    };
     let plans = first.map_or(plans, |at| &plans[at..=at]);
     if let Some(report) = first_failure(plans, jobs) {
         let first = report.violations.first().map_or("", String::as_str);

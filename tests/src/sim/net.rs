@@ -63,7 +63,8 @@ impl MemberLinks for SimLinks {
         let world = &self.cluster.world;
         let (from, to) = (Place::Replica(self.own), Place::Replica(member));
         let round_trip = world.replica_latency() * 2;
-        let is_refused = world.is_refused(from, to) || self.cluster.running(member).is_none();
+        let is_refused =
+            world.is_refused(from, to) || self.cluster.peer(self.own, member).is_none();
         let is_open = world.is_open(from, to);
         Contact {
             is_connected: is_open && !is_refused,
@@ -120,7 +121,7 @@ impl SimLink {
             if !world.carry(from, to, what).await {
                 futures::future::pending::<()>().await;
             }
-            let peer = self.cluster.running(self.target);
+            let peer = self.cluster.peer(self.own, self.target);
             let answer = match peer.filter(|_| !world.is_refused(from, to)) {
                 None => Err(refused("connection refused")),
                 Some(peer) => {
@@ -178,7 +179,11 @@ impl MemberLink for SimLink {
     ) -> Result<BoxStream<'static, Result<Bytes, LinkError>>, LinkError> {
         let (from, to) = (Place::Replica(self.own), Place::Replica(self.target));
         let is_refused = self.life.is_cancelled() || self.cluster.world.is_refused(from, to);
-        let Some(peer) = self.cluster.running(self.target).filter(|_| !is_refused) else {
+        let Some(peer) = self
+            .cluster
+            .peer(self.own, self.target)
+            .filter(|_| !is_refused)
+        else {
             tokio::time::sleep(DEAD_PAUSE).await;
             return Err(refused("connection refused"));
         };
@@ -209,7 +214,7 @@ impl MemberLink for SimLink {
         let (from, to) = (Place::Replica(self.own), Place::Replica(self.target));
         let resets = world.resets(from, to);
         let is_reset = || world.resets(from, to) != resets;
-        let Some(peer) = self.cluster.running(self.target) else {
+        let Some(peer) = self.cluster.peer(self.own, self.target) else {
             tokio::time::sleep(world.pipeline_transit()).await;
             return Err(refused("connection refused"));
         };

@@ -19,6 +19,7 @@ use super::check::rows::{self, Holds, Segment, Snapshot};
 use super::check::view;
 use super::client::{Repeat, Session};
 use super::clocks::SimClocks;
+use super::copies::has_foreign_store;
 use super::reader;
 use super::replica::Cluster;
 use super::workload::Shared;
@@ -73,6 +74,14 @@ pub(super) async fn watch(cluster: Arc<Cluster>, stop: CancellationToken) {
             }
             if let Some(conflict) = consensus.fork() {
                 world.violation(format!("r{id} has forked: {conflict}"));
+            }
+            if let Some(rival) = consensus.rival() {
+                world.violation(format!(
+                    "r{id} takes r{rival} for the leader of another history"
+                ));
+            }
+            if looks % DEEP == 0 && has_foreign_store(subsystems) {
+                world.violation(format!("r{id} finds another history in the object store"));
             }
             if let Some(fatal) = consensus.failure() {
                 world.violation(format!("r{id} stopped by itself: {fatal}"));

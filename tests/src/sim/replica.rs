@@ -3,6 +3,8 @@
 //! A run that has ended has no further effect: its links, its clients' requests and its RPCs to data nodes fail, and
 //! after a power loss so does its disk.
 
+mod copy;
+
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -90,6 +92,9 @@ impl Host {
 
 /// All replicas, and the data nodes they call.
 pub struct Cluster {
+    id: String,
+    /// In a copy: the cluster whose members it dials for those that it does not have.
+    original: Option<Arc<Cluster>>,
     /// The shared world.
     pub world: Arc<World>,
     /// The settings of every replica.
@@ -189,6 +194,8 @@ impl Cluster {
             .map(|id| (MemberId(id), Host::new(&world, MemberId(id))))
             .collect();
         Arc::new(Self {
+            id: "simulated".to_owned(),
+            original: None,
             world,
             bucket: (!config.snapshot.target.is_empty()).then(Arc::default),
             config,
@@ -369,7 +376,7 @@ impl Cluster {
             life: life.clone(),
         });
         let consensus = Consensus::start(ConsensusParts {
-            cluster_id: "simulated".to_owned(),
+            cluster_id: self.id.clone(),
             member_id: id,
             settings: self.config.raft.clone(),
             network: MemberNetwork::new(links.clone()).with_clocks(clocks.clone()),

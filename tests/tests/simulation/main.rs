@@ -18,7 +18,7 @@ mod suspensions;
 use std::time::Duration;
 
 use quorate_tests::sim::runner::run_all;
-use quorate_tests::sim::{Plan, Report, Sabotage, run};
+use quorate_tests::sim::{Plan, Report, Sabotage, run, run_copies};
 
 fn number(name: &str) -> Option<u64> {
     let text = std::env::var(name).ok()?;
@@ -125,4 +125,11 @@ fn an_empty_replica_that_keeps_its_id_is_found() {
 #[test]
 fn a_data_node_that_does_not_count_its_rows_is_found() {
     finds(Sabotage::UncountedRows, 30);
+}
+
+#[test]
+fn copied_and_rolled_back_disks_never_mix_two_histories() {
+    for seed in 1..=5 {
+        assert_eq!(run_copies(Plan::of(seed)), [""; 0], "seed {seed}");
+    }
 }

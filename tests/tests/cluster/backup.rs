@@ -11,7 +11,8 @@ use crate::milvus_mode::{Milvus, ROOT_PATH, has_nodes, serving};
 
 /// Tables that a restored cluster starts anew: its windows of ids and timestamps, the data nodes, the owners of
 /// channels, the pause of garbage collection, the revision of the etcd API, its history, and its members.
-const RENEWED: [&str; 10] = [
+const RENEWED: [&str; 11] = [
+    "leader epochs",
     "backup",
     "audit trail",
     "windows",

@@ -32,6 +32,8 @@ const PURGE_DELAY: Duration = Duration::from_secs(10);
 /// How long Defragment waits for history to be deleted.
 const DEFRAGMENT_WAIT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// Several times what a compaction writes.
+const COMPACTED_BYTES_PER_MS: u64 = 2 << 20;
 /// The smallest block cache.
 const CACHE_BYTES_MIN: u64 = 16 << 20;
 /// The block cache needed per key, in addition to the key and value, and per segment.
@@ -205,6 +207,26 @@ async fn defragment_at_start(monitor: &Monitor, replica: &Replica, threshold: u6
 }
 
 pub(super) async fn watch(monitor: &Monitor, replica: &Replica) -> Infallible {
+    tokio::select! {
+        biased;
+        never = reclaim(monitor, replica) => never,
+        never = trim_snapshots(replica) => never,
+    }
+}
+
+/// RocksDB compacts at any time, and frees nothing while the snapshot keeps the old files.
+async fn trim_snapshots(replica: &Replica) -> Infallible {
+    loop {
+        if let Err(error) = replica.consensus().store().trim_snapshot().await {
+            tracing::debug!(%error, "failed to replace the snapshot; will retry");
+        }
+        let until_full =
+            Duration::from_millis(replica.health().free_bytes() / COMPACTED_BYTES_PER_MS);
+        sleep(until_full.clamp(POLL_INTERVAL, INTERVAL)).await;
+    }
+}
+
+async fn reclaim(monitor: &Monitor, replica: &Replica) -> Infallible {
     if let Some(threshold) = monitor.host.config().etcd_defragment_at_start {
         defragment_at_start(monitor, replica, threshold).await;
     }
@@ -234,9 +256,6 @@ pub(super) async fn watch(monitor: &Monitor, replica: &Replica) -> Infallible {
         reclaimed.observe(&head, consensus.store().disk_bytes());
         if reclaimed.is_due(&head, replica.health().has_disk_space()) {
             let _logged = reclaimed.rewrite(replica, &head).await;
-        }
-        if let Err(error) = consensus.store().trim_snapshot().await {
-            tracing::debug!(%error, "failed to replace the snapshot; will retry");
         }
         if replica.health().free_bytes() < HEADROOM_BYTES {
             continue;

@@ -1,5 +1,5 @@
-//! The background thread of a state that has blob files and no write-ahead log. It flushes in time, and controls the
-//! garbage collection of blob files.
+//! The background thread of a state that has blob files and no write-ahead log. It flushes in time, and fits
+//! compactions and the garbage collection of blob files to the free space.
 //!
 //! After a crash, the Raft log is replayed from the last flush. That time grows with the number of rows, not with their
 //! size. So the write buffer is large, which makes large blob files, and is flushed early if its rows are small.
@@ -27,6 +27,8 @@ const TIGHT: (u64, Duration) = (4 << 30, Duration::from_millis(20));
 /// A sweep starts if the garbage is more than one in so many bytes of the blob files or of the free space, and leaves
 /// that share of it.
 const SWEEP_SHARE: u64 = 10;
+/// The least and the most that one compaction reads. The latter is RocksDB's default for tables of our size.
+const COMPACTION_BYTES: (u64, u64) = (16 << 20, 100 << 20);
 
 /// One pass of garbage collection over all blob files.
 #[derive(Clone, Copy)]
@@ -124,11 +126,12 @@ impl Drop for Upkeep {
 
 impl Shared {
     fn run(&self) {
-        let mut collection = Collection::Off;
+        let (mut collection, mut limit) = (Collection::Off, COMPACTION_BYTES.1);
         while !self.is_stopped.load(Ordering::Acquire) {
+            let limited = self.limit_compactions(&mut limit);
             let (flushed, collected) = (self.flush(), self.collect(&mut collection));
             // If the disk is full or has failed, the next write reports it.
-            thread::park_timeout(flushed.and(collected).unwrap_or_else(|error| {
+            thread::park_timeout(limited.and(flushed).and(collected).unwrap_or_else(|error| {
                 tracing::debug!(%error, "maintenance of the state failed; will retry");
                 WAKE_INTERVAL
             }));
@@ -145,6 +148,20 @@ impl Shared {
         let mut options = FlushOptions::default();
         options.set_wait(false);
         self.db.flush_opt(&options).map_err(failed)
+    }
+
+    /// A table of deletions can overlap many others, whose copies must fit on the disk.
+    fn limit_compactions(&self, current: &mut u64) -> io::Result<()> {
+        // Rounded, because each change of an option writes a file.
+        let limit = (files::free_bytes(self.db.path())? / 8).next_power_of_two();
+        let limit = limit.clamp(COMPACTION_BYTES.0, COMPACTION_BYTES.1);
+        if limit != *current {
+            self.db
+                .set_options(&[("max_compaction_bytes", &limit.to_string())])
+                .map_err(failed)?;
+            *current = limit;
+        }
+        Ok(())
     }
 
     fn sweep(&self) -> MutexGuard<'_, Option<Sweep>> {

@@ -91,7 +91,7 @@ async fn start(node: &Arc<Node>, subsystems: &[Arc<dyn Subsystem>], term: u64) -
         // Raise the level first, so that the first leader's election is recorded as an event.
         begin.insert(
             0,
-            Command::RaiseFeatureLevel(pb::RaiseFeatureLevel { level }),
+            Command::RaiseFeatureLevel(pb::RaiseFeatureLevel { level, epoch_id: 0 }),
         );
     }
     let begin = begin

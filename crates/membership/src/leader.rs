@@ -230,7 +230,10 @@ impl Membership {
                 tracing::info!(node = id.0, "member addresses updated");
             }
             Step::RaiseLevel(level) => {
-                let command = Command::RaiseFeatureLevel(pb::RaiseFeatureLevel { level });
+                let command = Command::RaiseFeatureLevel(pb::RaiseFeatureLevel {
+                    level,
+                    epoch_id: quorate_replica::consensus::new_epoch_id(),
+                });
                 epoch.propose_fenced(command).await?;
                 tracing::info!(level, "feature level raised; older releases cannot join");
             }

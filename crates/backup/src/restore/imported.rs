@@ -40,6 +40,7 @@ fn payload(commands: Vec<Command>) -> Payload {
 fn raise_feature_level() -> Command {
     Command::RaiseFeatureLevel(pb::RaiseFeatureLevel {
         level: feature::SUPPORTED,
+        epoch_id: 0,
     })
 }
 

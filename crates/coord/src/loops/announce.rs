@@ -78,6 +78,7 @@ mod tests {
         run(Command::ReserveIds(pb::ReserveIds { count: 1000 }));
         run(Command::RaiseFeatureLevel(pb::RaiseFeatureLevel {
             level: CHANNELS_APART,
+            epoch_id: 0,
         }));
         run(Command::CreateCollection(pb::CreateCollection {
             id: 1,

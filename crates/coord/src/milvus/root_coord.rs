@@ -271,6 +271,7 @@ mod tests {
         };
         run(Command::RaiseFeatureLevel(pb::RaiseFeatureLevel {
             level: MILVUS_NODES,
+            epoch_id: 0,
         }));
         let of = |state: &State, partition| gap(state, CollectionId(7), partition);
         let announced = run(announce(Vec::new()));

@@ -224,7 +224,10 @@ mod tests {
         let mut state = State::new();
         run(
             &mut state,
-            Command::RaiseFeatureLevel(pb::RaiseFeatureLevel { level: SUPPORTED }),
+            Command::RaiseFeatureLevel(pb::RaiseFeatureLevel {
+                level: SUPPORTED,
+                epoch_id: 0,
+            }),
         );
         run(
             &mut state,

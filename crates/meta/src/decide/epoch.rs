@@ -103,7 +103,7 @@ pub(super) fn raise_feature_level(
     out.changes.push(StateChange::Singleton(row));
     // The epoch that completes an upgrade can last for months, so it needs a name, too.
     if state.feature_level() < NAMED_HISTORY && cmd.level >= NAMED_HISTORY {
-        name_epoch(state, ctx, ctx.pos.wall_ms, out);
+        name_epoch(state, ctx, cmd.epoch_id, out);
     }
     CommandOutcome::done()
 }

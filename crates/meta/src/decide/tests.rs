@@ -175,7 +175,7 @@ impl Store {
 }
 
 fn raise(level: u32) -> Command {
-    Command::RaiseFeatureLevel(pb::RaiseFeatureLevel { level })
+    Command::RaiseFeatureLevel(pb::RaiseFeatureLevel { level, epoch_id: 0 })
 }
 
 fn create(id: i64, name: &str, channels: &[&str]) -> Command {

@@ -120,7 +120,7 @@ impl State {
         };
         // All members are restored by this release.
         let level = feature::SUPPORTED;
-        let raise = Command::RaiseFeatureLevel(pb::RaiseFeatureLevel { level });
+        let raise = Command::RaiseFeatureLevel(pb::RaiseFeatureLevel { level, epoch_id: 0 });
         let pending = Command::PauseGc(pb::PauseGc {
             ticket: format!("{ORIGIN_TICKET}{}", source.cluster_id),
             collection_id: 0,

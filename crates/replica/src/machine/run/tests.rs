@@ -143,6 +143,7 @@ fn etcd(change: Change) -> Command {
 fn raised() -> Command {
     Command::RaiseFeatureLevel(pb::RaiseFeatureLevel {
         level: feature::SUPPORTED,
+        epoch_id: 0,
     })
 }
 

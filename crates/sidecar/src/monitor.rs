@@ -135,11 +135,9 @@ impl Monitor {
                 Event::Up(target, node) => tracing::info!(node, "{target} is serving"),
                 Event::Down(target, reason) => {
                     let link = links.remove(&target).unwrap_or_default();
+                    let reset_connections = Arc::strong_count(&link) - 1;
                     link.reset.cancel();
-                    tracing::warn!(
-                        reset_connections = Arc::strong_count(&link) - 1,
-                        "{target} is not used: {reason}"
-                    );
+                    tracing::warn!(reset_connections, "{target} is not used: {reason}");
                 }
                 Event::Unready(reason) => tracing::warn!("not ready: {reason}"),
             }

@@ -210,8 +210,8 @@ jepsen-selftest: build-setup ## plant bugs in the coordinator, one at a time; th
 	$(BUILD) --features quorate-tests/planted-bugs --bin quorate-selftest
 	@$(BIN)/quorate-selftest $(BUGS)
 
-etcd-diff: programs ## send the same random requests to etcd and to three replicas, and compare every response: SEEDS=200 FROM=1
-	@etcd=$$(scripts/etcd.sh $(TARGET)) && $(BIN)/quorate-jepsen etcd-diff --etcd "$$etcd" --seeds $(SEEDS) --from $(FROM)
+etcd-diff: programs ## send the same random requests to etcd and to three replicas, and compare every response: SEEDS=200 FROM=1 ETCD=…/etcd
+	@etcd=$(or $(ETCD),$$(scripts/etcd.sh $(TARGET))) && $(BIN)/quorate-jepsen etcd-diff --etcd "$$etcd" --seeds $(SEEDS) --from $(FROM)
 
 etcd-selftest: build-setup ## plant a bug in the etcd API's responses; etcd-diff must find it
 	$(BUILD) --features quorate-tests/planted-bugs --bin quorate --bin quorate-jepsen

@@ -28,14 +28,15 @@ pub fn trail_text(text: &str) -> String {
 }
 
 impl Admin {
-    /// Records an action before it is executed. Returns its number in the audit trail.
+    /// Records an action before it is executed, and returns its number. `by_program`: the client is no operator.
     ///
     /// # Errors
     /// This replica is not the leader or has no quorum, or some replicas do not support the audit trail yet.
-    pub async fn record_audit(&self, who: &str, what: &str) -> Result<u64> {
+    pub async fn record_audit(&self, who: &str, what: &str, by_program: bool) -> Result<u64> {
         let record = pb::RecordAction {
             who: trail_text(who),
             what: trail_text(what),
+            by_program,
         };
         let reply = self
             .node
@@ -74,13 +75,14 @@ impl Admin {
             0 => PAGE_DEFAULT,
             limit => u64::from(limit).min(ACTIONS_PAGE_MAX),
         };
-        let kept = self.node.read(consistency).await?.actions();
-        let since = self.time_ago(request.since_seconds);
-        let end = match request.before {
-            0 => kept.end,
-            before => before.min(kept.end),
+        let (mut left, next) = {
+            let state = self.node.read(consistency).await?;
+            (state.actions(), state.next_action())
         };
-        let mut left = kept.start.max(request.from).min(end)..end;
+        let since = self.time_ago(request.since_seconds);
+        left.retain(|number| {
+            *number >= request.from && (request.before == 0 || *number < request.before)
+        });
         let kinds: BTreeSet<&str> = request.kinds.iter().map(String::as_str).collect();
         let is_wanted = |action: &admin::Action| {
             let method = action.what.split(' ').next();
@@ -88,30 +90,23 @@ impl Admin {
         };
         let mut actions: Vec<admin::Action> = Vec::new();
         while !left.is_empty() && (actions.len() as u64) < limit {
-            let first = left.end.saturating_sub(limit).max(left.start);
-            for action in self.actions(first..left.end)?.into_iter().rev() {
-                if (actions.len() as u64) == limit {
-                    break;
-                }
-                left.end = action.number;
-
+            let count = limit as usize - actions.len();
+            let page = left.split_off(left.len().saturating_sub(count));
+            for action in self.actions_by_number(&page)?.into_values().rev() {
                 if action.at < since.0 {
-                    left.end = left.start;
+                    left.clear();
                     break;
                 }
                 if is_wanted(&action) {
                     actions.push(action);
                 }
             }
-            if (actions.len() as u64) < limit {
-                left.end = left.end.min(first);
-            }
             tokio::task::yield_now().await;
         }
         Ok(ListAuditResponse {
             actions,
             more: !left.is_empty(),
-            next: kept.end,
+            next,
         })
     }
 

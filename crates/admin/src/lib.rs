@@ -6,6 +6,7 @@ mod admin;
 pub mod alarm;
 mod annotations;
 mod audit;
+mod certificates;
 mod checks;
 mod clock;
 mod events;

@@ -131,7 +131,10 @@ impl Admin {
         let command = Command::RevokeAccessToken(pb::RevokeAccessToken { id: token.id });
         // Essential, because the client with this token may be the one that is filling the disks.
         epoch.propose_unfenced_essential(command).await?;
-        Ok(RevokeTokenResponse { token: Some(token) })
+        Ok(RevokeTokenResponse {
+            token: Some(token),
+            confirmation: None,
+        })
     }
 
     /// Lists the tokens in ID order, including expired ones.

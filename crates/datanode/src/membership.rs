@@ -81,7 +81,10 @@ pub(crate) async fn register(node: &Arc<Node>, advertise: &str) -> Registration 
             Ok(answer) => {
                 node.set_node_id(answer.node_id);
                 node.set_object_refresh(answer.object_refresh_ms);
-                node.set_roles(&answer.certificate_roles);
+                node.set_access(
+                    &answer.certificate_roles,
+                    answer.certificate_limits.as_ref(),
+                );
                 node.set_absence(None);
                 tracing::info!(node_id = answer.node_id, address = advertise, "registered");
                 let heartbeat_interval = match answer.heartbeat_interval_ms {
@@ -155,7 +158,10 @@ pub(crate) async fn run_heartbeats(node: &Arc<Node>, advertise: &str, known: &Mu
                 Ok(Some(answer)) => {
                     failing = false;
                     node.set_absence(None);
-                    node.set_roles(&answer.certificate_roles);
+                    node.set_access(
+                        &answer.certificate_roles,
+                        answer.certificate_limits.as_ref(),
+                    );
                 }
                 Ok(None) => {
                     tracing::warn!(

@@ -10,6 +10,7 @@ use futures::future::BoxFuture;
 use quorate_binlog::BinlogStore;
 use quorate_rpc::access::CertificateRoles;
 use quorate_rpc::proto::milvus::data::ChannelWatchState;
+use quorate_rpc::proto::quorate::node::CertificateLimits;
 use quorate_rpc::proto::quorate::node::Speeds;
 use quorate_runtime::tasks::run_restarting_until;
 use tokio::net::TcpListener;
@@ -111,9 +112,11 @@ impl Node {
         Arc::clone(&roles.unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// Takes over the roles that the coordinator sent. Those that only newer releases know are left out, and permit
-    /// nothing here.
-    pub fn set_roles(&self, text: &str) {
+    /// Applies the rules that the coordinator sent. Roles that only newer releases know permit nothing here.
+    pub fn set_access(&self, text: &str, limits: Option<&CertificateLimits>) {
+        if let Some((tls, limits)) = self.config.listen_tls.as_ref().zip(limits) {
+            tls.credentials().set_limits(limits);
+        }
         let known = |part: &&str| part.parse::<CertificateRoles>().is_ok();
         let known: Vec<&str> = text.split(',').filter(known).collect();
         if let Ok(roles) = known.join(",").parse() {

@@ -45,7 +45,7 @@ const USED_TOKENS_MAX: usize = 100_000;
 pub(crate) struct Logins {
     /// One permit per thread that may run bcrypt. Half of the CPUs stay free for requests and Raft.
     hashing: Arc<Semaphore>,
-    guesses: Mutex<Guesses>,
+    guesses: Arc<Mutex<Guesses>>,
     used: Mutex<UsedTokens>,
 }
 
@@ -61,7 +61,7 @@ impl Default for Logins {
         let cpus = std::thread::available_parallelism().map_or(1, usize::from);
         Self {
             hashing: Arc::new(Semaphore::new(cpus.div_ceil(2).min(HASHING_THREADS_MAX))),
-            guesses: Mutex::default(),
+            guesses: Arc::default(),
             used: Mutex::default(),
         }
     }
@@ -72,18 +72,14 @@ fn overloaded(problem: &str) -> ApiError {
 }
 
 impl Logins {
-    /// Runs bcrypt on a blocking thread, if `admit` still allows it once a thread is free.
+    /// Runs bcrypt on a blocking thread, once one is free.
     async fn hash<T: Send + 'static>(
         &self,
-        admit: impl FnOnce() -> bool,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, ApiError> {
         let Ok(Ok(permit)) = timeout(HASH_WAIT, self.hashing.clone().acquire_owned()).await else {
             return Err(overloaded("too many passwords are waiting to be checked"));
         };
-        if !admit() {
-            return Err(overloaded("too many wrong passwords"));
-        }
         // The thread holds the permit, because it keeps running if the client disconnects.
         let hashing = tokio::task::spawn_blocking(move || {
             let _permit = permit;
@@ -92,6 +88,38 @@ impl Logins {
         hashing
             .await
             .map_err(|error| ApiError::Internal(error.to_string()))
+    }
+
+    /// Whether a password is the user's. Repeating a wrong one is not a new guess.
+    async fn verify(
+        &self,
+        user: &User,
+        password: String,
+        client: Option<IpAddr>,
+    ) -> Result<bool, ApiError> {
+        let [name, hash] =
+            [&user.name, &user.password].map(|it| String::from_utf8_lossy(it).into_owned());
+        let guesses = self.guesses.clone();
+        if guesses.lock().is_known_wrong(&hash, &password) {
+            return Ok(false);
+        }
+        let verify = move || {
+            // It may have been checked while this login waited for a thread.
+            if guesses.lock().is_known_wrong(&hash, &password) {
+                return Ok(false);
+            }
+            // An attempt counts as wrong until it has succeeded, so that concurrent attempts count, too.
+            if !guesses.lock().take(client, &name, Instant::now()) {
+                return Err(overloaded("too many wrong passwords"));
+            }
+            let is_right = bcrypt::verify(&password, &hash).unwrap_or(false);
+            let mut guesses = guesses.lock();
+            if is_right || !guesses.add_wrong(&hash, &password) {
+                guesses.give_back(client, &name);
+            }
+            Ok(is_right)
+        };
+        self.hash(verify).await?
     }
 }
 
@@ -123,14 +151,22 @@ impl EtcdServer {
         decode_answer(scope.propose(command, true).await?).map(drop)
     }
 
-    /// Enables authentication.
+    pub(crate) fn supports_strict(&self) -> bool {
+        self.node.state().feature_level() >= feature::STRICT_PERMISSIONS
+    }
+
+    /// Enables authentication, with etcd's current permissions if all members support them.
     ///
     /// # Errors
     /// See [`change_auth`](Self::change_auth).
     pub async fn enable_auth(&self) -> EtcdResult<()> {
         let token_key = rand::random::<[u8; TOKEN_KEY_BYTES]>();
-        self.change_auth(Change::Enable(token_key.to_vec().into()))
-            .await
+        let enable = if self.supports_strict() {
+            Change::EnableStrict
+        } else {
+            Change::Enable
+        };
+        self.change_auth(enable(token_key.to_vec().into())).await
     }
 
     async fn hash_password(&self, password: String) -> EtcdResult<Bytes> {
@@ -143,7 +179,7 @@ impl EtcdServer {
         let cost = self.settings().bcrypt_cost;
         let hash = self
             .logins
-            .hash(|| true, move || bcrypt::hash_with_result(password, cost))
+            .hash(move || bcrypt::hash_with_result(password, cost))
             .await?;
         let hash =
             hash.map_err(|error| ApiError::Internal(format!("cannot hash the password: {error}")))?;
@@ -210,28 +246,9 @@ impl EtcdServer {
         if !has_password(&user) {
             return Err(EtcdRefusal::NoPasswordUser.into());
         }
-        let (guesses, hash) = (
-            &self.logins.guesses,
-            String::from_utf8_lossy(&user.password).into_owned(),
-        );
-        // An attempt counts as wrong until it has succeeded, so that concurrent and canceled attempts count, too.
-        let admit = || guesses.lock().take(client, name, Instant::now());
-        let is_right = self
-            .logins
-            .hash(admit, move || {
-                bcrypt::verify(password, &hash).unwrap_or(false)
-            })
-            .await?;
-        if !is_right {
-            // The rate limit bounds these lines.
-            tracing::warn!(
-                user = name,
-                client = client.map(tracing::field::display),
-                "rejected a wrong password"
-            );
+        if !self.logins.verify(&user, password, client).await? {
             return Err(EtcdRefusal::AuthFailed.into());
         }
-        guesses.lock().give_back(client, name);
         let (mut changes, deadline) = (self.auth_changes(), Instant::now() + KEY_WAIT);
         loop {
             // The token is signed with the hash that was checked, so it is invalid if the password has changed since.

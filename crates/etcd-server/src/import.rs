@@ -59,14 +59,15 @@ impl EtcdServer {
     ///
     /// # Errors
     /// An import does not follow the one before it, and then those after it fail, too; or this replica does not lead.
-    pub async fn import(&self, imports: Vec<Import>) -> EtcdResult<()> {
+    pub async fn import(&self, mut imports: Vec<Import>) -> EtcdResult<()> {
         if imports.len() > IMPORTS_MAX {
             let problem = format!("a request can contain at most {IMPORTS_MAX} imports");
             return Err(ApiError::Invalid(problem).into());
         }
         let scope = self.scope()?;
-        if imports.iter().any(|import| import.auth.is_some()) {
+        for auth in imports.iter_mut().filter_map(|import| import.auth.as_mut()) {
             self.require_level(feature::ETCD_AUTH, "users and roles")?;
+            auth.strict = auth.enabled && self.supports_strict();
         }
         // They share an entry, in this order. If one is missing there, the next one does not fit.
         let imports = imports.into_iter().map(Change::Import);

@@ -37,8 +37,10 @@ pub type WatchAnswers = BoxStream<'static, Result<WatchAnswer, Status>>;
 
 /// The keys that a client may watch. They change with its user's permissions.
 pub struct WatchBounds {
-    /// Returns the current bounds if they may differ from those that it returned last.
-    pub refresh: Box<dyn FnMut() -> Option<KeyBounds> + Send + Sync>,
+    /// Returns the current bounds if they may differ from those that it returned last. An error ends the stream.
+    pub refresh: Box<dyn FnMut() -> Result<Option<KeyBounds>, Status> + Send + Sync>,
+    /// Called for each watch that is rejected because of the bounds.
+    pub on_denied: Box<dyn Fn() + Send + Sync>,
     /// Signals that `refresh` has news.
     pub changes: Option<watch::Receiver<()>>,
 }
@@ -48,7 +50,8 @@ impl From<KeyBounds> for WatchBounds {
     fn from(bounds: KeyBounds) -> Self {
         let mut bounds = Some(bounds);
         Self {
-            refresh: Box::new(move || bounds.take()),
+            refresh: Box::new(move || Ok(bounds.take())),
+            on_denied: Box::new(|| ()),
             changes: None,
         }
     }

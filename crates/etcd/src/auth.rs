@@ -7,7 +7,7 @@ mod tests;
 mod token;
 
 use std::io;
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock};
 
 use crate::log::Auth;
 use crate::pb::authpb::{Role, User};
@@ -15,6 +15,7 @@ use crate::rows::{Rows, decode};
 use crate::{KeyBounds, row_key};
 pub(crate) use change::{change, replace};
 pub(crate) use permissions::Permissions;
+use permissions::RoleRanges;
 pub use token::{TOKEN_KEY_BYTES, VerifiedToken, is_user_token};
 
 /// The name of the user that must exist while authentication is enabled, and of the role that may do everything.
@@ -58,6 +59,8 @@ pub struct AuthStore {
     auth: Auth,
     /// The keys of each user, computed on first use.
     bounds: Vec<OnceLock<KeyBounds>>,
+    /// The same for each role, which its users share.
+    ranges: Vec<OnceLock<Arc<RoleRanges>>>,
     generation: u64,
 }
 
@@ -68,6 +71,7 @@ impl AuthStore {
         let affects_clients = self.auth.enabled || auth.enabled;
         Self {
             bounds: vec![OnceLock::new(); auth.users.len()],
+            ranges: vec![OnceLock::new(); auth.roles.len()],
             auth,
             generation: self.generation + u64::from(affects_clients),
         }
@@ -81,6 +85,12 @@ impl AuthStore {
     /// Whether clients must authenticate.
     pub fn is_enabled(&self) -> bool {
         self.auth.enabled
+    }
+
+    /// Whether users have the permissions of etcd 3.5.28 and later. Imported users have them before the leader has
+    /// created the token key.
+    pub fn is_strict(&self) -> bool {
+        self.auth.strict || self.auth.token_key.is_empty()
     }
 
     /// The stored record.
@@ -110,10 +120,15 @@ impl AuthStore {
             if has_role(user, ROOT) {
                 return KeyBounds::all();
             }
-            let roles = user.roles.iter().filter_map(|role| self.role(role));
-            KeyBounds::of_user(Permissions::merge(
-                roles.flat_map(|role| &role.key_permission),
-            ))
+            let roles = user.roles.iter().filter_map(|role| {
+                let at = find_role(&self.auth, role.as_bytes()).ok()?;
+                let merge = || Arc::new(RoleRanges::merge(&self.auth.roles[at].key_permission));
+                Some(self.ranges[at].get_or_init(merge).clone())
+            });
+            KeyBounds::of_user(Permissions {
+                roles: roles.collect(),
+                is_strict: self.is_strict(),
+            })
         }))
     }
 }

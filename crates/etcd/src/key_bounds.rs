@@ -39,7 +39,7 @@ impl KeyBounds {
 
     /// No key.
     pub fn none() -> Self {
-        Self::of_user(Permissions::default())
+        Self(Bounds::Prefixes(Arc::default()))
     }
 
     /// The keys that begin with one of these prefixes; every key if there are no prefixes.
@@ -63,6 +63,11 @@ impl KeyBounds {
     /// Whether they are those of an etcd user other than root.
     pub fn is_of_user(&self) -> bool {
         matches!(self.0, Bounds::User(_))
+    }
+
+    /// Whether they are those of such a user, under the permissions of etcd 3.5.28 and later.
+    pub fn is_strict(&self) -> bool {
+        matches!(&self.0, Bounds::User(permissions) if permissions.is_strict)
     }
 
     /// The prefixes that were passed to [`new`](Self::new).
@@ -192,10 +197,10 @@ impl NamesKeys for TxnRequest {
     }
 }
 
-/// It forgets the history of all keys, and whoever may write may do that.
+/// It affects all keys. A writer with prefixes may do it anyway, because Kubernetes needs to.
 impl NamesKeys for CompactionRequest {
-    fn keeps_to(&self, _: &KeyBounds) -> bool {
-        true
+    fn keeps_to(&self, bounds: &KeyBounds) -> bool {
+        !bounds.is_strict()
     }
 }
 
@@ -216,9 +221,9 @@ impl NamesKeys for LeaseRevokeRequest {
 }
 
 impl NamesKeys for LeaseKeepAliveRequest {
-    /// As in etcd, any user may renew any lease.
+    /// Before etcd 3.5.28, any user could renew any lease.
     fn lease_access(&self, bounds: &KeyBounds) -> Option<KeyAccess> {
-        (!bounds.is_of_user()).then_some(KeyAccess::Write)
+        (!bounds.is_of_user() || bounds.is_strict()).then_some(KeyAccess::Write)
     }
 
     fn keeps_to(&self, _: &KeyBounds) -> bool {

@@ -209,7 +209,11 @@ impl Epoch {
     /// See [`Proposer::propose_essential`].
     pub async fn record_action(&self, who: &str, what: String) -> Result<()> {
         let who = who.to_owned();
-        let record = Command::RecordAction(pb::RecordAction { who, what });
+        let record = Command::RecordAction(pb::RecordAction {
+            who,
+            what,
+            by_program: false,
+        });
         let number = match self.propose_unfenced_essential(record).await {
             // The earliest feature levels have no audit trail.
             Err(ApiError::Rejected(..)) => return Ok(()),

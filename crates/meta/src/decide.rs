@@ -282,6 +282,7 @@ impl State {
             }
             Command::CreateAccessToken(cmd) => access::create_token(self, ctx, cmd, out),
             Command::RevokeAccessToken(cmd) => access::revoke_token(self, cmd, out),
+            Command::RevokeCertificate(cmd) => access::revoke_certificate(self, ctx, cmd, out),
             Command::RecordAction(cmd) => access::record_action(self, ctx, cmd, out),
             Command::EndAction(cmd) => access::end_action(self, ctx, cmd, out),
             Command::Etcd(_) => etcd::admit(self),
@@ -320,7 +321,7 @@ impl State {
 pub mod limits {
     pub use super::access::{
         ACCESS_TOKENS_MAX, ACTION_TEXT_BYTES_MAX, ACTIONS_MAX, KEY_PREFIX_BYTES_MAX,
-        KEY_PREFIXES_MAX, TOKEN_NAME_BYTES_MAX,
+        KEY_PREFIXES_MAX, REVOKED_MAX, TOKEN_NAME_BYTES_MAX,
     };
     pub use super::annotation::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
     pub use super::collection::{CHANNELS_MAX, PARTITIONS_MAX};

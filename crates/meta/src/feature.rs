@@ -168,6 +168,15 @@ pub const INDEXED_INPUTS: u32 = 8;
 /// Level 8: the state keeps the IDs of the last leader epochs.
 pub const NAMED_HISTORY: u32 = 8;
 
+/// Level 8: enabling authentication selects the permissions of etcd 3.5.28 and later.
+pub const STRICT_PERMISSIONS: u32 = 8;
+
+/// Level 8: the audit trail evicts the records of operators and of other roles separately.
+pub const SPLIT_AUDIT: u32 = 8;
+
+/// Level 8: certificates can be revoked.
+pub const REVOKED_CERTIFICATES: u32 = 8;
+
 /// A level that only a newer release supports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(

@@ -100,6 +100,9 @@ pub struct State {
     /// The cluster's origin and backup.
     pub(crate) backup: pb::BackupRow,
     pub(crate) history: Arc<pb::History>,
+    /// The numbers of the audit records: those of operators, and those of other roles.
+    pub(crate) actions: [BTreeSet<u64>; 2],
+    pub(crate) revoked: pb::RevokedCertificates,
     interned: Interner,
 }
 
@@ -131,9 +134,16 @@ impl State {
             StateChange::Segment(segment) => self.put_segment(segment),
             StateChange::Files { .. }
             | StateChange::ForgetDeltaLog(..)
-            | StateChange::Action(..)
-            | StateChange::ActionEnd(..)
-            | StateChange::ForgetAction(_) => {}
+            | StateChange::ActionEnd(..) => {}
+            StateChange::Action(number, row) => {
+                self.actions[usize::from(row.by_program)].insert(number);
+            }
+            StateChange::ForgetAction(number) => {
+                for numbers in &mut self.actions {
+                    numbers.remove(&number);
+                }
+            }
+            StateChange::Revoked(row) => self.revoked = row,
             StateChange::AccessToken(row) => {
                 self.access_tokens.insert(row.id, Arc::new(row));
             }

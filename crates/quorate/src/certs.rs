@@ -12,10 +12,11 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
-use quorate_rpc::tls::{Certificate, PEER_NAME, read_pem};
+use quorate_rpc::TlsFiles;
+use quorate_rpc::tls::{Certificate, PEER_NAME, key_id, read_pem};
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
-    KeyUsagePurpose, date_time_ymd,
+    KeyUsagePurpose, PublicKeyData, date_time_ymd,
 };
 use time::{Date, OffsetDateTime};
 
@@ -33,6 +34,7 @@ pub struct Authority {
     folder: PathBuf,
     issuer: Issuer<'static, KeyPair>,
     expires: OffsetDateTime,
+    per_holder: bool,
 }
 
 /// Files of one party.
@@ -86,6 +88,15 @@ fn remove_unfinished(folder: &Path) -> std::io::Result<()> {
     Ok(())
 }
 
+fn prepare(folder: &Path) -> Result<(), CliError> {
+    std::fs::create_dir_all(folder)
+        .and_then(|()| remove_unfinished(folder))
+        .map_err(|error| {
+            CliError::failed(error)
+                .context(format!("cannot use the directory {}", folder.display()))
+        })
+}
+
 /// The key in a file; a new one when there is none.
 fn key_at(path: &Path) -> Result<KeyPair, CliError> {
     if !path.exists() {
@@ -132,10 +143,15 @@ fn authority_params() -> CertificateParams {
     params
 }
 
-/// When the first certificate in a file expires.
-fn expiry(path: &Path) -> Result<OffsetDateTime, CliError> {
+/// When the certificate of a key expires. During a CA rotation, the file has several.
+fn expiry(path: &Path, key: &KeyPair) -> Result<OffsetDateTime, CliError> {
+    let id = key_id(&key.subject_public_key_info());
     let found = Certificate::read(path).map_err(CliError::failed)?;
-    let expires = found.first().map_or(0, |first| first.expires);
+    let Some(Certificate { expires, .. }) = found.into_iter().find(|it| it.key_id == id) else {
+        let problem = anyhow::anyhow!("{CA_KEY} is not the key of {}", path.display());
+        return Err(CliError::failed(problem)
+            .hint("put the certificate and the key of one CA into this directory"));
+    };
     OffsetDateTime::from_unix_timestamp(expires)
         .map_err(|error| CliError::failed(error).context(format!("cannot use {}", path.display())))
 }
@@ -144,14 +160,7 @@ impl Authority {
     /// The directory's authority; a new one if it has none. What it signs is valid for this many years, but
     /// no longer than the authority itself.
     pub fn open(folder: &Path, years: i32) -> Result<Self, CliError> {
-        let prepare = || {
-            std::fs::create_dir_all(folder)?;
-            remove_unfinished(folder)
-        };
-        prepare().map_err(|error| {
-            CliError::failed(error)
-                .context(format!("cannot use the directory {}", folder.display()))
-        })?;
+        prepare(folder)?;
         let (cert, key) = (folder.join(CA_CERT), folder.join(CA_KEY));
         if cert.exists() && !key.exists() {
             let missing = anyhow::anyhow!(
@@ -173,9 +182,16 @@ impl Authority {
         }
         Ok(Self {
             folder: folder.to_owned(),
+            expires: in_years(years).min(expiry(&cert, &key)?),
             issuer: Issuer::new(authority_params(), key),
-            expires: in_years(years).min(expiry(&cert)?),
+            per_holder: false,
         })
+    }
+
+    /// Selects whether each holder gets a directory with all files that it needs.
+    #[must_use]
+    pub fn per_holder(self, per_holder: bool) -> Self {
+        Self { per_holder, ..self }
     }
 
     /// The authority's certificate, which all clients and replicas need.
@@ -222,6 +238,16 @@ impl Authority {
         params.extended_key_usages = usages;
         params.use_authority_key_identifier_extension = true;
         let made = self.paths(name);
+        if let Some(directory) = made.cert.parent().filter(|_| self.per_holder) {
+            prepare(directory)?;
+            if !directory.join(CA_CERT).exists() {
+                write_new(
+                    &directory.join(CA_CERT),
+                    &read_pem(&self.ca()).map_err(CliError::failed)?,
+                    0o644,
+                )?;
+            }
+        }
         let key = key_at(&made.key)?;
         let cert = params
             .signed_by(&key, &self.issuer)
@@ -232,12 +258,23 @@ impl Authority {
 
     /// Where the files of a party are.
     pub fn paths(&self, name: &str) -> CertificateFiles {
+        CertificateFiles::of(&self.folder, name, self.per_holder)
+    }
+}
+
+impl CertificateFiles {
+    pub(crate) fn of(folder: &Path, name: &str, per_holder: bool) -> Self {
         // Colons of IPv6 addresses have no place in file names.
         let file = name.replace(':', "_");
-        CertificateFiles {
+        let [cert, key, _] = TlsFiles::NAMES;
+        let [cert, key] = match per_holder {
+            true => [cert, key].map(|it| folder.join(&file).join(it)),
+            false => [".pem", "-key.pem"].map(|it| folder.join(format!("{file}{it}"))),
+        };
+        Self {
             name: name.to_owned(),
-            cert: self.folder.join(format!("{file}.pem")),
-            key: self.folder.join(format!("{file}-key.pem")),
+            cert,
+            key,
         }
     }
 }
@@ -352,6 +389,17 @@ mod tests {
     }
 
     #[test]
+    fn the_key_must_belong_to_one_of_the_trusted_cas() {
+        let [old, new] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+        let [own, other] = [&old, &new]
+            .map(|dir| read_pem(&Authority::open(dir.path(), 5).unwrap().ca()).unwrap());
+        for (trusted, is_usable) in [(other.clone(), false), (other + &own, true)] {
+            std::fs::write(old.path().join(CA_CERT), trusted).unwrap();
+            assert_eq!(Authority::open(old.path(), 5).is_ok(), is_usable);
+        }
+    }
+
+    #[test]
     fn years_are_years() {
         let after = |year, month, day, years| years_after(date_time_ymd(year, month, day), years);
         assert_eq!(after(2026, 12, 21, 1), date_time_ymd(2027, 12, 21));
@@ -363,6 +411,9 @@ mod tests {
         let short = Authority::open(dir.path(), short).unwrap().expires();
         let long = Authority::open(dir.path(), long).unwrap();
         assert!(short < long.expires());
-        assert_eq!(long.expires(), expiry(&long.ca()).unwrap().date());
+        assert_eq!(
+            long.expires(),
+            expiry(&long.ca(), long.issuer.key()).unwrap().date()
+        );
     }
 }

@@ -64,7 +64,7 @@ pub(crate) enum Command {
     Console(cmd::console::Args),
     /// Write a debug bundle for a bug report
     Debug(cmd::debug::Args),
-    /// Generate a CA and TLS certificates for replicas and clients
+    /// Generate, list and revoke TLS certificates for replicas and clients
     Certs(cmd::certs::Args),
     /// Create, list, show, configure, drop and restore collections
     #[command(subcommand)]
@@ -263,7 +263,7 @@ impl Command {
             Self::Audit(selection) => cmd::audit::run(context, selection, output).await,
             Self::Console(args) => cmd::console::run(context, args, output).await,
             Self::Debug(args) => cmd::debug::run(context, args).await,
-            Self::Certs(args) => cmd::certs::run(&args),
+            Self::Certs(args) => cmd::certs::run(context, args).await,
             Self::Collections(command) => cmd::collections::run(context, command).await,
             Self::Partitions(command) => cmd::partitions::run(context, command).await,
             Self::Segments(command) => cmd::segments::run(context, command).await,

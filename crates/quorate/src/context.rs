@@ -59,6 +59,9 @@ pub struct Global {
         value_parser = crate::cli::duration::seconds(1..=86_400)
     )]
     pub(crate) timeout: u64,
+    /// Directory with ca.pem, cert.pem and key.pem, the defaults for the next three options
+    #[arg(long, global = true, env = "QUORATE_TLS_DIR", value_name = "DIR")]
+    pub(crate) tls_dir: Option<PathBuf>,
     /// CA certificate for verifying the replicas (PEM); enables TLS
     #[arg(long, global = true, env = "QUORATE_TLS_CA", value_name = "FILE")]
     pub(crate) tls_ca: Option<PathBuf>,
@@ -200,11 +203,14 @@ impl Context {
         let given: Vec<&str> = given.filter(|text| !text.is_empty()).collect();
         let endpoints = given.iter().map(|text| endpoint(text, PORT)).collect();
         Self {
-            tls: global.etcdctl.tls_or(&TlsFiles {
-                cert: global.tls_cert.clone(),
-                key: global.tls_key.clone(),
-                ca: global.tls_ca.clone(),
-            }),
+            tls: global
+                .etcdctl
+                .tls_or(&TlsFiles {
+                    cert: global.tls_cert.clone(),
+                    key: global.tls_key.clone(),
+                    ca: global.tls_ca.clone(),
+                })
+                .or_in(global.tls_dir.as_deref()),
             token: Secret::new(global.token_file.as_ref(), std::env::var(TOKEN).ok()),
             account: global.user.clone().map(|user| {
                 Arc::new(Account {
@@ -221,6 +227,16 @@ impl Context {
             wants_tls: given.iter().any(|text| text.starts_with("https://")),
             ..Self::for_endpoints(endpoints, Duration::from_secs(global.timeout))
         }
+    }
+
+    /// Whether an option or a variable names the endpoints.
+    pub(crate) fn has_endpoints(&self) -> bool {
+        !self.has_default_endpoint
+    }
+
+    /// The client certificate.
+    pub(crate) fn certificate(&self) -> Option<&std::path::Path> {
+        self.tls.cert.as_deref()
     }
 
     /// A context for a cluster at these client addresses.
@@ -312,7 +328,7 @@ impl Context {
         }
         let tls = ClientTls::from_files(&self.tls).map_err(|error| {
             CliError::failed(error)
-                .hint("check --tls-ca, --tls-cert and --tls-key, or the corresponding QUORATE_TLS_* variables")
+                .hint("check --tls-dir, --tls-ca, --tls-cert and --tls-key, or the corresponding QUORATE_TLS_* variables")
         })?;
         Ok(Some(tls))
     }

@@ -52,7 +52,10 @@ impl Incoming {
                 tracing::info!(frame, "resuming an interrupted snapshot transfer");
                 kept.staging
             }
-            None => stage(),
+            None => {
+                tracing::info!("receiving a snapshot");
+                stage()
+            }
         };
         Receiving {
             staging: Some(staging),

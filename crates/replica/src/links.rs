@@ -48,6 +48,8 @@ pub struct LinkSettings {
     pub process_id: u64,
     /// The peer address that this process advertises, if it knows one.
     pub address: Option<String>,
+    /// Whether etcd's authentication is enabled. A member without a state cannot know that otherwise.
+    pub has_authentication: Box<dyn Fn() -> bool + Send + Sync>,
     /// TLS and timeouts.
     pub options: ChannelOptions,
     /// Runs the connections for Raft.

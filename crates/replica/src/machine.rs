@@ -150,9 +150,15 @@ impl MetaMachine {
         self.auth.load()
     }
 
-    /// Signals each change of [`auth`](Self::auth).
+    /// Signals each change of [`auth`](Self::auth) and [`tokens`](Self::tokens).
     pub fn auth_changes(&self) -> watch::Receiver<()> {
         self.auth_changes.subscribe()
+    }
+
+    fn set_tokens(&self, state: &State) {
+        self.tokens
+            .store(Arc::new(self.tokens.load().next(state, &self.pace)));
+        self.auth_changes.send_replace(());
     }
 
     fn set_auth(&self, auth: log::Auth) {
@@ -308,13 +314,12 @@ impl MetaMachine {
         for change in watched {
             self.events.publish(change);
         }
-        self.applied_index.store(last, Ordering::Release);
-        self.applied_counts.add(commands, rows);
         self.pace.see(state.now());
         if events.contains(&StateEvent::AccessTokens) {
-            self.tokens
-                .store(Arc::new(KnownTokens::of(&state, &self.pace)));
+            self.set_tokens(&state);
         }
+        self.applied_index.store(last, Ordering::Release);
+        self.applied_counts.add(commands, rows);
         drop(state);
         self.wakes.wake(&events);
         Ok(())
@@ -365,14 +370,13 @@ impl StateMachine for MetaMachine {
         self.checks.forget();
         let mut state = self.state.write();
         self.set_auth(auth);
+        self.pace.see(fresh.now());
+        self.set_tokens(&fresh);
         self.history.store(fresh.history().clone());
         swap()?;
         *self.known_rows.lock() = KnownRows::default();
         // Dropped after the lock, so that readers need not wait for it.
         let old = std::mem::replace(&mut *state, fresh);
-        self.pace.see(state.now());
-        self.tokens
-            .store(Arc::new(KnownTokens::of(&state, &self.pace)));
         self.handoffs.forget();
         self.events.forget(etcd.revision);
         drop(state);

@@ -1,9 +1,7 @@
 //! The identity of the client behind a forwarded request. The receiving replica passes it to the leader, which does the
 //! authorization.
 //!
-//! Invariants: the identity is trusted only from a replica, which the peer port has admitted or which has presented
-//! a replica's certificate; a client's own claim is
-//! never forwarded.
+//! Invariants: the identity is trusted only from a [replica](Caller::is_peer); a client's own claim is never forwarded.
 
 use std::net::SocketAddr;
 

@@ -45,6 +45,8 @@ pub enum Users {
     All,
     /// Also clients without a user, unless `quorate.access.enabled` requires a role.
     Anonymous,
+    /// Like [`All`](Self::All), or like [`Anonymous`](Self::Anonymous) under the permissions before etcd 3.5.28.
+    FormerlyAnonymous,
 }
 
 /// What is known of a call.

@@ -9,6 +9,7 @@ use parking_lot::Mutex;
 use tokio::runtime::Handle;
 
 use crate::slots::ConnectionSlot;
+use crate::tls::PresentedChain;
 
 /// A caller's connection: how much memory its calls hold, how many streams it has, and a way to close it.
 #[derive(Clone, Debug, Default)]
@@ -22,6 +23,7 @@ struct Shared {
     hung_up: AtomicBool,
     is_from_sidecar: AtomicBool,
     connection: AtomicWaker,
+    chain: OnceLock<PresentedChain>,
     /// Where the connection is to be served, if not where it was accepted.
     runtime: OnceLock<Handle>,
     /// None where connections are not counted.
@@ -56,6 +58,19 @@ impl ConnectionHandle {
         self.0
             .is_from_sidecar
             .store(is_from_sidecar, Ordering::Relaxed);
+    }
+
+    /// The [key ID](crate::tls::key_id) of the client's certificate.
+    pub fn key_id(&self) -> Option<&Arc<str>> {
+        self.chain().map(|chain| &chain.key_id)
+    }
+
+    pub(crate) fn chain(&self) -> Option<&PresentedChain> {
+        self.0.chain.get()
+    }
+
+    pub(crate) fn set_chain(&self, chain: PresentedChain) {
+        self.0.chain.get_or_init(|| chain);
     }
 
     /// Ends the connection, with all calls that came over it.
@@ -150,6 +165,16 @@ impl ConnectionHandles {
             lines.retain(|line| line.strong_count() > 0);
         }
         lines.push(Arc::downgrade(&line.0));
+    }
+
+    /// The connections that are still open.
+    pub(crate) fn list(&self) -> Vec<ConnectionHandle> {
+        self.0
+            .lock()
+            .iter()
+            .filter_map(Weak::upgrade)
+            .map(ConnectionHandle)
+            .collect()
     }
 
     /// Closes all connections, and returns how many there were.

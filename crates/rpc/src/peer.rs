@@ -96,18 +96,25 @@ impl PeerLink {
     }
 
     /// Asks who responds, on the connection for votes and heartbeats.
-    pub async fn hello(&self, timeout: Duration) -> Result<HelloResponse, Status> {
-        self.hello_on(&self.0.control, timeout).await
+    pub async fn hello(
+        &self,
+        has_authentication: bool,
+        timeout: Duration,
+    ) -> Result<HelloResponse, Status> {
+        self.hello_on(&self.0.control, has_authentication, timeout)
+            .await
     }
 
     async fn hello_on(
         &self,
         client: &PeerClient<Channel>,
+        has_authentication: bool,
         timeout: Duration,
     ) -> Result<HelloResponse, Status> {
         let request = HelloRequest {
             route: Some(self.0.route.clone()),
             forms_cluster: false,
+            has_authentication,
         };
         let mut client = client.clone();
         let answer = client.hello(with_timeout(request, timeout));
@@ -120,8 +127,8 @@ impl PeerLink {
             appends, questions, ..
         } = &*self.0;
         tokio::try_join!(
-            self.hello_on(appends, timeout),
-            self.hello_on(questions, timeout)
+            self.hello_on(appends, false, timeout),
+            self.hello_on(questions, false, timeout)
         )
         .map(drop)
     }

@@ -13,6 +13,7 @@ mod holder;
 mod incoming;
 mod options;
 mod pem;
+mod revocation;
 mod server;
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
@@ -28,13 +29,14 @@ use std::time::Duration;
 use crate::causes::causes_of;
 
 pub use accept::{incoming, incoming_clients, incoming_within};
-pub use certificate::Certificate;
+pub use certificate::{Certificate, key_id};
 pub use client::ClientTls;
 pub use credentials::TlsCredentials;
 pub(crate) use credentials::{Mark, mark};
 pub use incoming::{Caller, OpenPort, ServerConnection};
 pub use options::{TlsOptions, TlsProtocols, TlsVersion};
 pub use pem::read_pem;
+pub(crate) use revocation::PresentedChain;
 pub use server::ServerTls;
 pub use watch::watch;
 
@@ -55,6 +57,20 @@ pub struct TlsFiles {
 }
 
 impl TlsFiles {
+    /// The names of the certificate, the key and the CA in one holder's directory.
+    pub const NAMES: [&str; 3] = ["cert.pem", "key.pem", "ca.pem"];
+
+    /// Takes the files that are not given from a holder's directory.
+    #[must_use]
+    pub fn or_in(&self, directory: Option<&Path>) -> Self {
+        let [cert, key, ca] = Self::NAMES.map(|name| directory.map(|it| it.join(name)));
+        Self {
+            cert: self.cert.clone().or(cert),
+            key: self.key.clone().or(key),
+            ca: self.ca.clone().or(ca),
+        }
+    }
+
     /// Whether none is given.
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
@@ -176,6 +192,7 @@ fn meaning(text: &str) -> Option<String> {
                 "it rejected our certificate: signed by an unknown CA".into()
             }
             "CertificateExpired" => "it rejected our certificate: it has expired".into(),
+            "CertificateRevoked" => "it rejected our certificate: it was revoked".into(),
             "NoApplicationProtocol" => "it does not speak HTTP/2, which gRPC requires".into(),
             "ProtocolVersion" => "it supports none of the enabled TLS versions".into(),
             other => format!("it rejected our certificate ({other})"),

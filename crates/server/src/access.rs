@@ -3,85 +3,45 @@
 //!
 //! Every replica checks requests, including forwarded ones, against the tokens and the time in its applied state.
 
+pub(crate) mod admission;
 pub(crate) mod audit;
 pub(crate) mod browser;
 pub(crate) mod exposure;
 pub(crate) mod gate;
 pub(crate) mod layer;
 pub(crate) mod open_ports;
+mod presented;
+mod rejections;
+pub(crate) mod revocation;
 
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use http::{Extensions, HeaderMap, header};
+use http::HeaderMap;
 use parking_lot::Mutex;
 use quorate_etcd::KeyBounds;
 use quorate_etcd::auth::{AuthStore, VerifiedToken, is_user_token};
 use quorate_replica::machine::tokens::{Hash, KnownToken, KnownTokens, hash, is_same};
 use quorate_rpc::access::{Allowed, CertificateRoles};
 use quorate_rpc::calls::Users;
-use quorate_rpc::json::HttpUri;
-use quorate_rpc::tls::OpenPort;
-use quorate_rpc::{Call, Role, call_origin};
+use quorate_rpc::{Call, Role};
 use tokio::time::Instant;
 
 use crate::config::AccessConfig;
+pub(crate) use presented::{Credentials, Presented};
 
 /// Minimum length: a shorter token could be guessed.
 const OPERATOR_TOKEN_BYTES_MIN: usize = 32;
 /// How long the operator token is cached before its file is read again.
 const OPERATOR_TOKEN_AGE: Duration = Duration::from_secs(1);
 
-/// A request in any of the forms in which it reaches [`Gate::authorize`](gate::Gate::authorize).
-pub(super) trait Credentials {
-    /// Calls `check` with the extensions and headers that identify the client. The fast path builds them lazily.
-    fn with_credentials<T>(&self, check: impl FnOnce(&Extensions, &HeaderMap) -> T) -> T;
-}
-
-impl<B> Credentials for http::Request<B> {
-    fn with_credentials<T>(&self, check: impl FnOnce(&Extensions, &HeaderMap) -> T) -> T {
-        check(self.extensions(), self.headers())
-    }
-}
-
-impl<T> Credentials for tonic::Request<T> {
-    fn with_credentials<R>(&self, check: impl FnOnce(&Extensions, &HeaderMap) -> R) -> R {
-        check(self.extensions(), self.metadata().as_ref())
-    }
-}
-
-impl Credentials for (&Extensions, &HeaderMap) {
-    fn with_credentials<T>(&self, check: impl FnOnce(&Extensions, &HeaderMap) -> T) -> T {
-        check(self.0, self.1)
-    }
-}
-
 /// Whether a Milvus component sent the request. Milvus's gRPC clients add these headers.
 pub(crate) fn is_from_milvus(headers: &HeaderMap) -> bool {
     ["serverid", "cluster"]
         .into_iter()
         .any(|header| headers.contains_key(header))
-}
-
-/// How a request was admitted.
-#[derive(Debug)]
-pub(super) enum Authorized {
-    /// Roles are disabled.
-    Unchecked,
-    /// The client's role allows the request. Holds the key bounds that [`Access::authorize`] returned.
-    Checked(Option<KeyBounds>),
-}
-
-impl Authorized {
-    /// The etcd keys that the client may use, if the method must check them.
-    pub(super) fn keys(self) -> Option<KeyBounds> {
-        match self {
-            Self::Unchecked => None,
-            Self::Checked(keys) => keys,
-        }
-    }
 }
 
 /// The identity of the client that sent a request.
@@ -164,12 +124,16 @@ pub(super) enum AccessError {
     ExpiredToken(String),
     /// This replica does not know the token, and is still catching up after its start.
     Behind,
+    /// This replica does not have the credentials of its cluster.
+    Joining,
     /// The client's role does not allow the request.
     Denied(String),
     /// etcd's authentication is enabled, and the client sent no credentials.
     NoUser,
-    /// A user's token has expired, or its user or password has changed.
+    /// A user's token has expired, or its password or the token key has changed.
     InvalidUserToken,
+    /// The user of a token does not exist.
+    DeletedUser,
     /// The client is an etcd user that may not call the method.
     UserDenied(String),
 }
@@ -186,7 +150,11 @@ impl AccessError {
                 "authentication is enabled, but the request has no credentials; log in as one of \
                  etcd's users (`--user NAME`), or send a token"
             }
-            Self::InvalidUserToken => {
+            Self::Joining => {
+                "this replica has not caught up with its cluster, so it cannot check credentials; \
+                 try another replica"
+            }
+            Self::InvalidUserToken | Self::DeletedUser => {
                 "the login has expired, or its user or password has changed; log in again"
             }
             Self::Behind => {
@@ -237,46 +205,43 @@ impl Access {
     pub(super) fn identify(
         &self,
         known: Known<'_>,
-        extensions: &Extensions,
-        headers: &HeaderMap,
+        presented: &Presented,
     ) -> Result<CallerIdentity, AccessError> {
-        let origin = call_origin::origin(extensions, headers);
-        let address = origin.as_ref().and_then(|origin| origin.address);
-        let is_open = origin
-            .as_ref()
-            .is_some_and(|origin| OpenPort::of_client(&origin.name).is_some());
-        let name = origin
-            .map(|origin| origin.name)
-            .filter(|name| !name.is_empty() && !is_open);
-        let by = match (bearer(headers)?, known.users, name) {
+        let is_open = presented.open_port().is_some();
+        let name = Some(&presented.name).filter(|name| !name.is_empty() && !is_open);
+        let by = match (presented.bearer()?, known.users, name) {
             (_, None, _) if is_open => Credential::Nothing,
             (Some(given), Some(users), _) if is_user_token(given) => {
                 // The replica that received the request has checked the age, because only it sees every use.
-                let is_current = |token: &VerifiedToken| {
-                    call_origin::is_forwarded(extensions, headers) || (known.is_current)(token)
-                };
-                let token = users
-                    .verify_token(given)
-                    .filter(is_current)
-                    .ok_or(AccessError::InvalidUserToken)?;
+                let is_current =
+                    |token: &VerifiedToken| presented.is_forwarded || (known.is_current)(token);
+                let token =
+                    users
+                        .verify_token(given)
+                        .filter(is_current)
+                        .ok_or_else(|| match users.has_user_of(given) {
+                            true => AccessError::InvalidUserToken,
+                            false => AccessError::DeletedUser,
+                        })?;
                 let keys = users.bounds(&token.user).cloned();
                 Credential::User(token.user, keys)
             }
             (Some(given), ..) => self.identify_token(known.tokens, given)?,
-            (None, users, Some(name)) => match (self.certificates.held_by(&name), users) {
+            (None, users, Some(name)) => match (self.certificates.held_by(name), users) {
                 (None, Some(users)) if self.certificate_users => {
-                    let keys = users.bounds(&name).cloned();
-                    Credential::User(name, keys)
+                    let keys = users.bounds(name).cloned();
+                    Credential::User(name.clone(), keys)
                 }
-                (held, _) => {
-                    Credential::Certificate(name, held.map(|(role, keys)| (role, keys.clone())))
-                }
+                (held, _) => Credential::Certificate(
+                    name.clone(),
+                    held.map(|(role, keys)| (role, keys.clone())),
+                ),
             },
             (None, _, None) => Credential::Nothing,
         };
         Ok(CallerIdentity {
             by,
-            address: address.map(|address| address.ip()),
+            address: presented.address,
         })
     }
 
@@ -300,33 +265,27 @@ impl Access {
         Ok(Credential::Token(token.clone()))
     }
 
-    /// Admits or rejects a request. Returns the etcd keys that the client may use, or `None` if the method does not
-    /// [check key bounds](Call::keeps_bounds).
+    /// Admits or rejects a request. Returns the etcd keys that the client may use.
     pub(super) fn authorize(
         &self,
         known: Known<'_>,
         path: &str,
-        extensions: &Extensions,
-        headers: &HeaderMap,
-    ) -> Result<Option<KeyBounds>, AccessError> {
+        presented: &Presented,
+    ) -> Result<KeyBounds, AccessError> {
         let Call {
             open_to,
             keeps_bounds,
             users,
             ..
         } = *Call::to(path);
-        if open_to == Allowed::Everybody {
-            return Ok(None);
-        }
-        let identity = self.identify(known, extensions, headers)?;
+        let identity = self.identify(known, presented)?;
         // For an HTTP request, errors name the path that the client used, not the gRPC method that it maps to.
-        let http_uri = extensions.get::<HttpUri>();
-        let path = http_uri.map_or(path, |HttpUri(uri)| uri.path());
+        let path = presented.http_uri.as_ref().map_or(path, http::Uri::path);
         let found = match (identity.role(), &identity.by) {
             (Some((role, keys)), Credential::User(..))
                 if role == Role::Operator || users != Users::Root =>
             {
-                return Ok(keeps_bounds.then_some(keys));
+                return Ok(keys);
             }
             (held, Credential::User(..)) => {
                 let problem = if held.is_some() {
@@ -341,7 +300,7 @@ impl Access {
             }
             (Some((role, keys)), _) if open_to.admits(role) => {
                 if keys.is_all() || keeps_bounds {
-                    return Ok(keeps_bounds.then_some(keys));
+                    return Ok(keys);
                 }
                 return Err(AccessError::Denied(format!(
                     "{} requires an unrestricted role, but {identity} is a {role} only for keys \
@@ -394,23 +353,6 @@ fn name_of(path: &str) -> &str {
     }
 }
 
-/// The bearer token in the `authorization` header, if any.
-fn bearer(headers: &HeaderMap) -> Result<Option<&str>, AccessError> {
-    let Some(value) = headers.get(header::AUTHORIZATION) else {
-        return Ok(None);
-    };
-    let token = value.to_str().ok().and_then(|text| {
-        let (scheme, token) = text.trim().split_once(' ')?;
-        let token = token.trim();
-        (scheme.eq_ignore_ascii_case("bearer") && !token.is_empty()).then_some(token)
-    });
-    let malformed = || {
-        let text = "the authorization header contains no token; send `authorization: Bearer TOKEN`";
-        AccessError::Unauthenticated(text.to_owned())
-    };
-    token.map(Some).ok_or_else(malformed)
-}
-
 /// The operator's token in a file, which may appear, change and disappear while the replica runs.
 struct OperatorToken {
     path: PathBuf,
@@ -455,7 +397,7 @@ fn in_file(path: &Path, problem: &str) -> String {
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
-    use http::HeaderValue;
+    use http::{Extensions, HeaderValue, header};
     use quorate_rpc::ConnectionHandle;
     use quorate_rpc::tls::Caller;
 
@@ -501,8 +443,11 @@ mod tests {
             was_asked: false,
             line: ConnectionHandle::default(),
         });
-        let admitted =
-            access.authorize(known(&KnownTokens::default()), path, &extensions, &headers);
+        let admitted = access.authorize(
+            known(&KnownTokens::default()),
+            path,
+            &(&extensions, &headers).presented(),
+        );
         admitted.map(drop)
     }
 
@@ -541,11 +486,15 @@ mod tests {
         };
         let admit = |path, name| {
             let tokens = KnownTokens::default();
-            access.authorize(known(&tokens), path, &caller(name), &HeaderMap::new())
+            access.authorize(
+                known(&tokens),
+                path,
+                &(&caller(name), &HeaderMap::new()).presented(),
+            )
         };
-        let keys = admit(PUT, "milvus").unwrap().unwrap();
+        let keys = admit(PUT, "milvus").unwrap();
         assert_eq!(keys.prefixes(), ["by-dev/"]);
-        assert_eq!(admit(PUT, "ops"), Ok(Some(KeyBounds::all())));
+        assert_eq!(admit(PUT, "ops"), Ok(KeyBounds::all()));
         for path in [GET, "/etcdserverpb.Lease/LeaseLeases"] {
             let refusal = admit(path, "milvus").unwrap_err();
             assert!(matches!(refusal, AccessError::Denied(_)), "{path}");
@@ -554,7 +503,7 @@ mod tests {
                     .text()
                     .contains("only for keys with the prefix by-dev/")
             );
-            assert_eq!(admit(path, "ops"), Ok(None));
+            assert_eq!(admit(path, "ops"), Ok(KeyBounds::all()));
         }
     }
 

@@ -120,6 +120,8 @@ pub struct Config {
     pub tls_protocols: TlsProtocols,
     /// How many years a generated self-signed certificate is valid.
     pub self_signed_years: u32,
+    /// The directory with the TLS files that are not set.
+    pub certs_dir: Option<PathBuf>,
     /// Access control.
     pub access: AccessConfig,
     /// Limits on client requests.
@@ -179,6 +181,7 @@ impl Default for Config {
             client_options: TlsOptions::default(),
             tls_protocols: TlsProtocols::default(),
             self_signed_years: 1,
+            certs_dir: None,
             connections: 0,
             access: AccessConfig::default(),
             calls: CallsConfig::default(),
@@ -399,7 +402,7 @@ impl Config {
                      can reach this replica"
                 )
             })
-            .chain(self.retention_warning())
+            .chain(self.host_mismatches()).chain(self.retention_warning())
             .chain(self.target_in_data_dir())
             .collect()
     }

@@ -109,6 +109,7 @@ async fn serve(
         reason = run_restarting("own-failure", || host.wait_failed()) => Err(ServerError::Stopped(reason)),
         reason = run_restarting("own-removal", || removal::wait_removed(&host)) => Err(ServerError::Removed(reason)),
         never = run_restarting("certificates", certificates) => match never {},
+        never = run_restarting("revocations", || access::revocation::enforce(&host)) => match never {},
         never = run_restarting("settings", || reload::watch(&host, &hangups, &renewed)) => match never {},
         never = run_restarting("bootstrap", || bootstrap::initial::run(&host)) => match never {},
         never = host.threads().sample_delays() => match never {},

@@ -17,7 +17,7 @@ use quorate_meta::command::COMMAND_BYTES_MAX;
 use quorate_meta::decide::limits::{
     ACCESS_TOKENS_MAX, ACTIONS_MAX, CHANNELS_MAX, COMPACTION_SEGMENTS_MAX, EVENTS_MAX,
     KEY_BYTES_MAX, KEY_PREFIX_BYTES_MAX, KEY_PREFIXES_MAX, NODES_MAX, PARTITIONS_MAX, PAUSES_MAX,
-    TOKEN_NAME_BYTES_MAX, VALUE_BYTES_MAX,
+    REVOKED_MAX, TOKEN_NAME_BYTES_MAX, VALUE_BYTES_MAX,
 };
 use quorate_meta::state::ANNOTATION_BYTES_MAX;
 use quorate_meta::validation;
@@ -401,7 +401,21 @@ pub static LIMITS: &[Limit] = &[
         TOKEN_SECONDS_MAX,
         "rejected",
     ),
-    count("audit trail entries", ACTIONS_MAX, "oldest evicted"),
+    bytes(
+        "etcd Auth request",
+        crate::ports::etcd::AUTH_BYTES_MAX,
+        "rejected",
+    ),
+    count(
+        "revoked certificates that have not expired",
+        REVOKED_MAX as u64,
+        "rejected",
+    ),
+    count(
+        "audit trail entries, each of operators and of other roles",
+        ACTIONS_MAX,
+        "oldest evicted",
+    ),
     count(
         "entries per ListAudit response",
         ACTIONS_PAGE_MAX,

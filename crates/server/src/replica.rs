@@ -16,6 +16,7 @@ mod removed_files;
 pub(crate) mod resolved_peers;
 pub(crate) mod subsystems;
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -73,6 +74,22 @@ fn block_cache_bytes() -> usize {
         .min(share.unwrap_or(usize::MAX))
 }
 
+fn has_applied_own_addition(consensus: &Consensus) -> bool {
+    let applied = consensus.store().applied().membership;
+    applied
+        .membership()
+        .get_node(&consensus.node_id())
+        .is_some()
+}
+
+/// Checks a condition until it has held once.
+fn latch(held: &AtomicBool, holds: impl FnOnce() -> bool) -> bool {
+    if !held.load(Ordering::Acquire) && holds() {
+        held.store(true, Ordering::Release);
+    }
+    held.load(Ordering::Acquire)
+}
+
 /// A member of a cluster.
 pub(super) struct Replica {
     identity: DataDirIdentity,
@@ -87,6 +104,9 @@ pub(super) struct Replica {
     clocks: Arc<MemberClocks>,
     /// The first commit index received from a leader. This replica has caught up once it has applied that index.
     committed: OnceLock<u64>,
+    /// Set once [`is_caught_up`](Self::is_caught_up) and [`has_joined`](Self::has_joined) hold.
+    caught_up: AtomicBool,
+    joined: AtomicBool,
     /// When this replica last heard from a leader. Initially the start time.
     leader_heard: Mutex<Instant>,
     started: Instant,
@@ -128,13 +148,14 @@ impl Replica {
             block_cache_bytes: block_cache_bytes(),
             ..Options::default()
         };
-        let (log, store) = quorate_raft_store::open(data_dir, machine, &memory)?;
+        let (log, store) = quorate_raft_store::open(data_dir, machine.clone(), &memory)?;
         let opened_ms = opening.elapsed().as_millis() as u64;
         let links = GrpcLinks::new(LinkSettings {
             cluster_id: identity.cluster_id.clone(),
             own: identity.node_id,
             process_id: rand::random::<u64>().max(1),
             address: config.known_peer_addr(),
+            has_authentication: Box::new(move || machine.auth().is_enabled()),
             options: security.peers.clone(),
             raft: threads.raft.clone(),
             requests: threads.requests.clone(),
@@ -167,6 +188,8 @@ impl Replica {
             store,
         })
         .await?;
+        // Raft has replayed the log by now.
+        let joined = has_applied_own_addition(&consensus);
         let was_formed = consensus.confirm_initialized().await;
         let clocks = Arc::new(MemberClocks::default());
         // Milvus's data nodes do not use TLS.
@@ -208,6 +231,8 @@ impl Replica {
         let own_etcd_id = derived_ids.member(&subsystems.node.state(), identity.node_id);
         let started = Instant::now();
         Ok(Self {
+            joined: joined.into(),
+            caught_up: false.into(),
             identity,
             was_formed,
             found_leader,
@@ -406,10 +431,20 @@ impl Replica {
 
     /// Whether this replica has applied every entry that was committed when it first heard from a leader.
     pub(super) fn is_caught_up(&self) -> bool {
-        self.note_own_lead();
-        let applied = self.node().applied_index();
-        let committed = self.committed.get();
-        committed.is_some_and(|committed| applied >= *committed)
+        latch(&self.caught_up, || {
+            self.note_own_lead();
+            let applied = self.node().applied_index();
+            self.committed
+                .get()
+                .is_some_and(|committed| applied >= *committed)
+        })
+    }
+
+    /// Whether the state includes this member's addition. In the process that joined, it must also have caught up.
+    pub(super) fn has_joined(&self) -> bool {
+        latch(&self.joined, || {
+            has_applied_own_addition(self.consensus()) && self.is_caught_up()
+        })
     }
 
     /// If this replica leads, waits up to [`CATCH_UP`] until the other members have a quorum without it.

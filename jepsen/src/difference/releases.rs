@@ -65,6 +65,10 @@ pub enum Access {
     Write(Bytes, Bytes),
     /// It may write all keys of this lease.
     Lease(i64),
+    /// It may read the keys of all leases.
+    AllLeases,
+    /// It has the role root.
+    Root,
 }
 
 impl Access {
@@ -81,7 +85,8 @@ fn lowest(key: &Bytes) -> Bytes {
 
 /// What the replicas require of a step's caller while authentication is enabled, and etcd 3.5.16 does not:
 ///
-/// - a user, for leases, compactions, transactions without keys, and UserGet of the empty name
+/// - root for a compaction, and the permissions for their keys to renew or list leases, as in 3.5.28
+/// - a user, for leases, transactions without keys, and UserGet of the empty name
 /// - the permissions for everything in a nested transaction
 /// - the permissions for the previous value and the lease of a put in a transaction
 /// - the permission for all keys of a watch without an end, not only for the first
@@ -91,7 +96,12 @@ fn lowest(key: &Bytes) -> Bytes {
 pub fn unchecked(step: &Step) -> Result<Vec<Access>> {
     let mut accesses = Vec::new();
     match step.method {
-        "KV/Compact" => accesses.push(Access::User),
+        "KV/Compact" => accesses.push(Access::Root),
+        "Lease/LeaseLeases" => accesses.extend([Access::User, Access::AllLeases]),
+        "Lease/LeaseKeepAlive" => {
+            let request: api::LeaseKeepAliveRequest = step.request.transcode_to()?;
+            accesses.extend([Access::User, Access::Lease(request.id)]);
+        }
         method if method.starts_with("Lease/") => accesses.push(Access::User),
         "Auth/UserGet" if !step.request.has_field_by_name("name") => accesses.push(Access::User),
         "KV/Txn" => {

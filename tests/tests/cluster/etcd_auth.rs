@@ -10,8 +10,11 @@ macro_rules! auth {
     }};
 }
 
+mod certificates;
+mod matrix;
 mod ports;
 mod state;
+mod transitions;
 
 use std::process::Output;
 use std::time::Instant;
@@ -168,6 +171,29 @@ async fn a_user_has_its_ranges_on_every_replica_as_soon_as_they_change() {
         assert_eq!(app.keys_of(7).await.unwrap(), 1);
         is_denied(app.put("app/a", 7).await, "a lease with read-only keys");
         is_denied(app.revoke(7).await, "revoking that lease");
+        is_denied(app.keep_alive(7).await, "renewing that lease");
+        is_denied(
+            app.kv()
+                .compact(app.by(api::CompactionRequest::default()))
+                .await,
+            "a compaction",
+        );
+        let list = async || {
+            app.leases()
+                .lease_leases(app.by(api::LeaseLeasesRequest {}))
+                .await
+        };
+        list().await.unwrap();
+        root.put("hidden", 7).await.unwrap();
+        is_denied(list().await, "listing a lease with an unreadable key");
+        root.delete("hidden", "").await.unwrap();
+        until("the rejected put is logged", async || {
+            let log = cluster.replica_log(replica);
+            log.lines()
+                .any(|it| it.contains("of user app at 127.") && it.contains("KV/Put"))
+                .then_some(())
+        })
+        .await;
         assert!(
             app.lock("app/lock", 9)
                 .await
@@ -386,7 +412,11 @@ async fn a_watch_ends_with_its_permission_and_shows_no_later_write() {
     );
     root.put("shared/before", 0).await.unwrap();
     for replica in 0..3 {
-        is_canceled(&mut anonymous[replica]).await;
+        // After this code, a client that has a password logs in and resumes.
+        assert_eq!(
+            next(&mut anonymous[replica]).await.unwrap_err().code(),
+            Code::Unavailable
+        );
         assert_eq!(next(&mut shared[replica]).await.unwrap().events.len(), 1);
     }
 
@@ -416,17 +446,7 @@ async fn a_watch_ends_with_its_permission_and_shows_no_later_write() {
     auth!(root, user_delete(AuthUserDeleteRequest { name: "app" })).unwrap();
     root.put("app/after", 0).await.unwrap();
     for watch in &mut own {
-        // The watch may be canceled before its stream ends.
-        let error = loop {
-            match next(watch).await {
-                Ok(response) => assert!(
-                    response.canceled && response.events.is_empty(),
-                    "{response:?}"
-                ),
-                Err(error) => break error,
-            }
-        };
-        assert_eq!(told(&error), INVALID_TOKEN);
+        assert_eq!(told(&next(watch).await.unwrap_err()), INVALID_TOKEN);
     }
 }
 
@@ -450,7 +470,10 @@ async fn guessing_is_limited_and_locks_out_no_other_user() {
     }
 
     let began = Instant::now();
-    let guesses = join_all((0..20 * BURST).map(|_| anonymous.log_in("app", "guess"))).await;
+    let guesses = join_all(
+        (0..20 * BURST).map(async |n| anonymous.log_in("app", &format!("guess-{n}")).await),
+    )
+    .await;
     let allowed = BURST + usize::try_from(began.elapsed().as_secs()).unwrap();
     let errors = guesses.into_iter().map(Result::unwrap_err);
     let (checked, limited): (Vec<_>, Vec<_>) =

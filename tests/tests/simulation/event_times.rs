@@ -105,7 +105,7 @@ impl Story {
         let leader = self.leader().await;
         let (node, admin) = (&leader.subsystems.node, &leader.subsystems.admin);
         let before_ms = node.clocks_ms();
-        let number = admin.record_audit("operator", "Mark").await.unwrap();
+        let number = admin.record_audit("operator", "Mark", false).await.unwrap();
         let after_ms = node.clocks_ms();
         self.check_times(&leader, Linearizable).await;
         let at_ms = Ts(self.times[&("action", number)]).ms();

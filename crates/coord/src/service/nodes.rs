@@ -174,6 +174,7 @@ impl Coordinator {
         }
         Ok(HeartbeatResponse {
             certificate_roles: self.settings().certificate_roles.clone(),
+            ..Default::default()
         })
     }
 

@@ -121,6 +121,7 @@ fn register(seen: &mut Seen, request: RegisterRequest) -> Result<RegisterRespons
         heartbeat_interval_ms: 20,
         object_refresh_ms: 0,
         certificate_roles: seen.roles.clone(),
+        certificate_limits: None,
         ..Default::default()
     })
 }
@@ -136,6 +137,7 @@ fn heartbeat(seen: &mut Seen, request: HeartbeatRequest) -> Result<HeartbeatResp
     }
     Ok(HeartbeatResponse {
         certificate_roles: seen.roles.clone(),
+        certificate_limits: None,
     })
 }
 

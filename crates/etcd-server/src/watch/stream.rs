@@ -103,7 +103,7 @@ where
 
     /// Ends the watches whose keys the client may no longer read. It runs between reading events and sending them.
     async fn enforce_bounds(&mut self) -> Step<()> {
-        let Some(bounds) = (self.bounds_source.refresh)() else {
+        let Some(bounds) = (self.bounds_source.refresh)()? else {
             return Ok(());
         };
         self.bounds = bounds;
@@ -239,6 +239,7 @@ where
     /// Begins a watch; "now" is after `revision`. Returns its id, or why it was refused.
     fn begin(&mut self, request: &WatchCreateRequest, revision: i64) -> Result<i64, String> {
         if !self.bounds.hold(&request.key, &request.range_end) {
+            (self.bounds_source.on_denied)();
             return Err(NOT_PERMITTED.to_owned());
         }
         if request.start_revision < 0 {

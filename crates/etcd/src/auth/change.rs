@@ -81,16 +81,17 @@ fn edit(auth: &mut Auth, change: &Change) -> Outcome<bool> {
     let protect_root =
         |is_root: bool| require(!(is_enabled && is_root), EtcdRefusal::InvalidAuthChange);
     match change {
-        Change::Enable(token_key) => {
+        Change::Enable(token_key) | Change::EnableStrict(token_key) => {
             check_root(auth)?;
             auth.enabled = true;
+            auth.strict |= matches!(change, Change::EnableStrict(_));
             if auth.token_key.is_empty() {
                 auth.token_key = token_key.clone();
             }
             return Ok(false);
         }
         Change::Disable(_) => {
-            auth.enabled = false;
+            (auth.enabled, auth.strict) = (false, false);
             auth.token_key.clear();
             return Ok(is_enabled);
         }

@@ -1,5 +1,7 @@
 //! The union of a user's permissions. As in etcd, adjacent ranges together permit a range that spans them.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 
 use crate::KeyAccess;
@@ -18,8 +20,16 @@ struct Span {
 }
 
 /// The keys that a user may read and write.
-#[derive(Debug, Default, PartialEq, Eq)]
+#[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Permissions {
+    pub(super) roles: Vec<Arc<RoleRanges>>,
+    /// See [`AuthStore::is_strict`](super::AuthStore::is_strict).
+    pub(crate) is_strict: bool,
+}
+
+/// The keys that a role may read and write.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct RoleRanges {
     /// Both sorted, and neither overlapping nor adjacent.
     read: Vec<Span>,
     write: Vec<Span>,
@@ -62,8 +72,8 @@ fn merged(mut spans: Vec<Span>) -> Vec<Span> {
     spans
 }
 
-impl Permissions {
-    pub(super) fn merge<'a>(granted: impl Iterator<Item = &'a Permission>) -> Self {
+impl RoleRanges {
+    pub(super) fn merge(granted: &[Permission]) -> Self {
         let (mut read, mut write) = (Vec::new(), Vec::new());
         for permission in granted {
             // An unknown type permits nothing.
@@ -82,8 +92,7 @@ impl Permissions {
         }
     }
 
-    /// The end of the permitted range that contains a key, which is `None` if that range has no end.
-    pub(crate) fn end_of(&self, access: KeyAccess, key: &[u8]) -> Option<Option<&[u8]>> {
+    fn end_of(&self, access: KeyAccess, key: &[u8]) -> Option<Option<&[u8]>> {
         let spans = match access {
             KeyAccess::Read => &self.read,
             KeyAccess::Write => &self.write,
@@ -93,17 +102,33 @@ impl Permissions {
         let end = span.end.as_deref();
         end.is_none_or(|end| key < end).then_some(end)
     }
+}
+
+impl Permissions {
+    /// The end of a permitted range that contains a key, which is `None` if that range has no end.
+    pub(crate) fn end_of(&self, access: KeyAccess, key: &[u8]) -> Option<Option<&[u8]>> {
+        let ends = self
+            .roles
+            .iter()
+            .filter_map(|role| role.end_of(access, key));
+        ends.max_by_key(|end| (end.is_none(), *end))
+    }
 
     /// Whether all keys of a range are permitted. The range is given as in a request.
     pub(crate) fn permit(&self, access: KeyAccess, key: &[u8], range_end: &[u8]) -> bool {
-        match (self.end_of(access, key), range_end) {
-            (None, _) => false,
-            (Some(None), _) | (Some(_), []) => true,
-            (Some(Some(end)), _) => range_end != ZERO && range_end <= end,
+        let mut from = key;
+        loop {
+            match self.end_of(access, from) {
+                None => return false,
+                // Another role may continue the range.
+                Some(Some(end)) if range_end == ZERO || range_end > end => from = end,
+                Some(_) => return true,
+            }
         }
     }
 
     pub(crate) fn readable_prefixes(&self) -> Vec<&[u8]> {
-        self.prefixes.iter().map(|prefix| &prefix[..]).collect()
+        let prefixes = self.roles.iter().flat_map(|role| &role.prefixes);
+        prefixes.map(|prefix| &prefix[..]).collect()
     }
 }

@@ -78,6 +78,28 @@ fn delete(name: &str) -> Change {
 }
 
 #[test]
+fn earlier_permissions_stay_until_authentication_is_enabled_again() {
+    use crate::NamesKeys;
+    use crate::api::{CompactionRequest, LeaseKeepAliveRequest};
+
+    let mut users = Users::with_root();
+    users.run(Change::AddUser(user("app", "hash")));
+    let token = users.token("app");
+    let rules = |users: &Users, name| {
+        let store = users.store();
+        let bounds = store.bounds(name).expect("exists");
+        (
+            CompactionRequest::default().keeps_to(bounds),
+            LeaseKeepAliveRequest::default().lease_access(bounds),
+        )
+    };
+    assert_eq!(rules(&users, "app"), (true, None));
+    users.run(Change::EnableStrict(vec![2; TOKEN_KEY_BYTES].into()));
+    assert_eq!(rules(&users, "app"), (false, Some(Write)));
+    assert!(rules(&users, ROOT).0 && users.accepts(&token));
+}
+
+#[test]
 fn root_cannot_be_deleted_while_authentication_is_enabled() {
     let mut users = Users::with_root();
     assert_eq!(
@@ -135,6 +157,7 @@ proptest! {
     fn a_range_is_permitted_if_each_of_its_keys_is(
         granted in prop::collection::vec((any_range(), 0..3), 0..6),
         (key, range_end) in any_range(),
+        per_role in 1..6usize,
     ) {
         let granted = granted.into_iter().map(|((key, range_end), perm_type)| Permission {
             perm_type,
@@ -144,7 +167,8 @@ proptest! {
         let has_keys = |key: &[u8], end: &[u8]| KeyRange::new(key, end).holds(key);
         let granted: Vec<Permission> = granted.filter(|it| has_keys(&it.key, &it.range_end)).collect();
         prop_assume!(has_keys(&key, &range_end));
-        let permissions = Permissions::merge(granted.iter());
+        let roles = granted.chunks(per_role).map(RoleRanges::merge).map(Arc::new).collect();
+        let permissions = Permissions { roles, is_strict: true };
         for (access, other_type) in [(Read, 1), (Write, 0)] {
             let is_granted = |key: &[u8]| {
                 let mut granted = granted.iter().filter(|it| it.perm_type != other_type);

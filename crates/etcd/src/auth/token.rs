@@ -55,6 +55,12 @@ impl AuthStore {
         Some(format!("{PREFIX}{name}.{now_ms}.{mac}"))
     }
 
+    /// Whether a token, valid or not, names a user that exists.
+    pub fn has_user_of(&self, token: &str) -> bool {
+        let name = token.split('.').nth(1).and_then(from_hex);
+        name.is_some_and(|name| self.user(&name).is_some())
+    }
+
     /// Checks a token's signature, but not its age.
     pub fn verify_token(&self, token: &str) -> Option<VerifiedToken> {
         let (name, rest) = token.strip_prefix(PREFIX)?.split_once('.')?;

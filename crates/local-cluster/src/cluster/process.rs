@@ -208,6 +208,7 @@ impl Drop for Process {
 
 /// Variables with which users reach another cluster. Processes of this one never inherit them.
 const OF_OTHER_CLUSTERS: &[&str] = &[
+    "QUORATE_TLS_DIR",
     "QUORATE_TLS_CA",
     "QUORATE_TLS_CERT",
     "QUORATE_TLS_KEY",

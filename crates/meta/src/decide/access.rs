@@ -1,4 +1,4 @@
-//! Access tokens, and the audit trail of operator actions.
+//! Access tokens, revoked certificates, and the audit trail of operator actions.
 
 use super::{Ctx, RejectReason, reject};
 use crate::command::CommandOutcome;
@@ -14,7 +14,9 @@ pub const TOKEN_NAME_BYTES_MAX: usize = 128;
 pub const KEY_PREFIXES_MAX: usize = 16;
 /// Longest of these prefixes in bytes.
 pub const KEY_PREFIX_BYTES_MAX: usize = 256;
-/// Entries of the audit trail that are kept.
+/// The maximum number of revoked certificates that have not expired.
+pub const REVOKED_MAX: usize = 1000;
+/// Entries of the audit trail that are kept, both of operators and of other roles.
 pub const ACTIONS_MAX: u64 = 10_000;
 /// Longest text of an entry in bytes; who, what and the outcome are one text each.
 pub const ACTION_TEXT_BYTES_MAX: usize = 512;
@@ -164,7 +166,46 @@ pub(super) fn revoke_token(
     CommandOutcome::done()
 }
 
-/// Records what an operator is about to do. The oldest entry is forgotten.
+pub(super) fn revoke_certificate(
+    state: &State,
+    ctx: Ctx,
+    cmd: &pb::RevokedCertificate,
+    out: &mut Delta,
+) -> CommandOutcome {
+    if state.feature_level() < feature::REVOKED_CERTIFICATES {
+        return reject(
+            RejectReason::IllegalState,
+            "certificates cannot be revoked until every replica supports it; upgrade the older replicas",
+        );
+    }
+    let mut certificates = state.revoked_certificates().to_vec();
+    if certificates
+        .iter()
+        .any(|it| it.key_id == cmd.key_id && it.expires_ms >= cmd.expires_ms)
+    {
+        return CommandOutcome::already();
+    }
+    let is_full = certificates.len() >= REVOKED_MAX;
+    certificates
+        .retain(|it| it.key_id != cmd.key_id && (!is_full || it.expires_ms >= ctx.pos.wall_ms));
+    if certificates.len() >= REVOKED_MAX {
+        return reject(
+            RejectReason::OverLimit,
+            format!(
+                "the limit of {REVOKED_MAX} revoked certificates is reached; use quorate.client.tls.crl"
+            ),
+        );
+    }
+    certificates.push(cmd.clone());
+    out.changes
+        .push(StateChange::Revoked(pb::RevokedCertificates {
+            certificates,
+        }));
+    out.events.push(StateEvent::AccessTokens);
+    CommandOutcome::done()
+}
+
+/// Records what a client is about to do. Only an operator's record can evict an operator's.
 pub(super) fn record_action(
     state: &State,
     ctx: Ctx,
@@ -181,13 +222,16 @@ pub(super) fn record_action(
     let mut row = state.singleton;
     row.actions = number + 1;
     out.changes.push(StateChange::Singleton(row));
-    if let Some(oldest) = number.checked_sub(ACTIONS_MAX) {
-        out.changes.push(StateChange::ForgetAction(oldest));
+    let by_program = cmd.by_program && state.feature_level() >= feature::SPLIT_AUDIT;
+    let kept = &state.actions[usize::from(by_program)];
+    if let Some(oldest) = kept.first().filter(|_| kept.len() as u64 >= ACTIONS_MAX) {
+        out.changes.push(StateChange::ForgetAction(*oldest));
     }
     let action = pb::ActionRow {
         at: ctx.now.0,
         who: cmd.who.clone(),
         what: cmd.what.clone(),
+        by_program,
         wall_ms: super::events::time_to_store(state, state.feature_level(), ctx.pos.wall_ms),
     };
     out.changes.push(StateChange::Action(number, action));
@@ -213,7 +257,7 @@ pub(super) fn end_action(
     if cmd.outcome.len() > ACTION_TEXT_BYTES_MAX {
         return refuse_long();
     }
-    if !state.actions().contains(&cmd.number) {
+    if !state.actions.iter().any(|kept| kept.contains(&cmd.number)) {
         // Newer entries have replaced it.
         return CommandOutcome::already();
     }

@@ -87,7 +87,7 @@ fn add_events_of(
         StateChange::Build(build) => told.extend(build_failed(state, command, build)),
         StateChange::Members(row) => told.extend(super::members::replacements(state, row)),
         StateChange::Replicas(row) => super::replicas::add_events(state, row, told),
-        StateChange::Action(number, _) => told.push(EventRow {
+        StateChange::Action(number, row) if !row.by_program => told.push(EventRow {
             id: i64::try_from(*number).unwrap_or(i64::MAX),
             ..event(EventCode::Action)
         }),

@@ -129,6 +129,8 @@ pub enum StateChange {
     Backup(Box<pb::BackupRow>),
     /// The last leader epochs.
     History(pb::History),
+    /// The revoked certificates.
+    Revoked(pb::RevokedCertificates),
 }
 
 /// A row write as bytes. Keys have the table byte.
@@ -181,9 +183,7 @@ impl StateChange {
             self,
             StateChange::Files { .. }
                 | StateChange::ForgetDeltaLog(..)
-                | StateChange::Action(..)
                 | StateChange::ActionEnd(..)
-                | StateChange::ForgetAction(_)
         )
     }
 
@@ -255,6 +255,7 @@ impl StateChange {
             StateChange::Members(row) => put(key::members(), row),
             StateChange::Backup(row) => put(key::backup(), row.as_ref()),
             StateChange::History(row) => put(key::history(), row),
+            StateChange::Revoked(row) => put(vec![key::table::REVOKED], row),
         })
     }
 }
@@ -310,7 +311,7 @@ pub enum StateEvent {
     Build(i64),
     /// There may be something to collect, or collection was paused or resumed.
     Gc,
-    /// An access token was added or removed, or agreed time was corrected.
+    /// An access token was added or removed, a certificate was revoked, or agreed time was corrected.
     AccessTokens,
     /// Hash the whole state as it is right after this command.
     CheckMarked {

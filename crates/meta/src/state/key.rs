@@ -41,7 +41,7 @@ pub mod table {
     pub const GC_PAUSE: u8 = 16;
     /// Access tokens by id.
     pub const ACCESS_TOKEN: u8 = 17;
-    /// The audit trail by number: cold.
+    /// The audit trail by number. Memory holds only the numbers.
     pub const ACTION: u8 = 18;
     /// Searches for centroids by the plan id of their clustering.
     pub const ANALYSIS: u8 = 19;
@@ -57,6 +57,8 @@ pub mod table {
     pub const BACKUP: u8 = 33;
     /// The one [`crate::pb::History`].
     pub const HISTORY: u8 = 34;
+    /// The one [`crate::pb::RevokedCertificates`].
+    pub const REVOKED: u8 = 35;
     /// Tables of the store behind etcd's API, which names them itself: cold.
     pub const ETCD: RangeInclusive<u8> = 200..=209;
 }
@@ -88,6 +90,7 @@ pub fn table_name(table: u8) -> Option<&'static str> {
         table::MEMBERS => "members",
         table::BACKUP => "backup",
         table::HISTORY => "leader epochs",
+        table::REVOKED => "revoked certificates",
         _ => return None,
     })
 }

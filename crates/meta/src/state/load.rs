@@ -148,7 +148,12 @@ fn read_row(
                 segment.ok_or_else(|| fail("unknown segment state or level".into()))?,
             )
         }
-        key::table::BINLOG | key::table::ACTION => return Ok(None),
+        key::table::BINLOG => return Ok(None),
+        key::table::ACTION => match key::parse_action(key) {
+            Some((number, false)) => StateChange::Action(number, decode!(pb::ActionRow)),
+            _ => return Ok(None),
+        },
+        key::table::REVOKED => StateChange::Revoked(decode!(pb::RevokedCertificates)),
         table if key::table::ETCD.contains(&table) => return Ok(None),
         key::table::TOKEN if planted("forgotten-tokens") => return Ok(None),
         key::table::CHANNEL => {

@@ -8,7 +8,6 @@ use bytes::Bytes;
 use quorate_planted::planted;
 
 use super::State;
-use crate::decide::limits::ACTIONS_MAX;
 use crate::feature::CHECKED_FACTS;
 use crate::id::{CollectionId, DataNodeId, PartitionId, SegmentId};
 use crate::model::channel::belongs_to_root_coord;
@@ -428,10 +427,19 @@ impl State {
         self.access_tokens.values()
     }
 
-    /// Numbers of the entries that the audit trail holds.
-    pub fn actions(&self) -> std::ops::Range<u64> {
-        let end = self.singleton.actions;
-        end.saturating_sub(ACTIONS_MAX)..end
+    /// The revoked certificates, in the order of their revocation.
+    pub fn revoked_certificates(&self) -> &[pb::RevokedCertificate] {
+        &self.revoked.certificates
+    }
+
+    /// The number of the next audit record.
+    pub fn next_action(&self) -> u64 {
+        self.singleton.actions
+    }
+
+    /// The numbers of the records that the audit trail holds, in ascending order.
+    pub fn actions(&self) -> Vec<u64> {
+        self.actions[0].union(&self.actions[1]).copied().collect()
     }
 
     /// How many rows of each kind memory holds.

@@ -28,7 +28,9 @@ quorate audit --since 7d
 quorate console
 quorate console --no-browser --port 8080
 quorate debug bundle.json
-quorate certs --out certs --hosts host1,host2,host3 --client operator
+quorate certs --out certs --per-holder --hosts host1,host2,host3 --client operator
+quorate certs list certs
+quorate certs revoke certs/writer-1
 quorate collections create docs --field id:int64:primary --field embedding:float_vector:dim=384
 quorate collections list
 quorate collections show docs

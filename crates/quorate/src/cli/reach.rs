@@ -8,6 +8,7 @@ use super::etcdctl;
 const CLUSTER: &[&str] = &[
     "endpoints",
     "timeout",
+    "tls_dir",
     "tls_ca",
     "tls_cert",
     "tls_key",
@@ -22,6 +23,7 @@ fn idle(words: &[&str]) -> &'static [&'static str] {
         ["server" | "etcd" | "completions" | "man", ..] => &[
             "endpoints",
             "timeout",
+            "tls_dir",
             "tls_ca",
             "tls_cert",
             "tls_key",
@@ -32,6 +34,7 @@ fn idle(words: &[&str]) -> &'static [&'static str] {
         ],
         ["sidecar"] => &[
             "timeout",
+            "tls_dir",
             "tls_ca",
             "tls_cert",
             "tls_key",
@@ -42,9 +45,10 @@ fn idle(words: &[&str]) -> &'static [&'static str] {
         ],
         ["datanode"] => &["timeout", "user", "password_file", "output"],
         [
-            "certs" | "inspect" | "recover" | "dev" | "demo" | "bench" | "version",
+            "inspect" | "recover" | "dev" | "demo" | "bench" | "version",
             ..,
         ]
+        | ["certs"]
         | ["config", "check"]
         | [
             "snapshot",
@@ -67,20 +71,17 @@ pub(super) fn with_relevant_help(command: Command) -> Command {
         .cloned()
         .collect();
     let hide = |command: Command, words: &[&str]| {
-        let idle = idle(words);
-        let hidden = options
-            .iter()
-            .filter(|option| idle.contains(&option.get_id().as_str()))
-            .map(|option| option.clone().hide(true));
-        command.args(hidden)
+        let own = options.iter().filter_map(|option| {
+            let id = option.get_id().as_str();
+            // A subcommand would inherit what its parent hides.
+            let is_hidden = idle(words).contains(&id);
+            (is_hidden || idle(&words[..1]).contains(&id)).then(|| option.clone().hide(is_hidden))
+        });
+        command.args(own)
     };
     command.mut_subcommands(|family| {
         let name = family.get_name().to_owned();
         let family = hide(family, &[&name]);
-        if !idle(&[&name]).is_empty() {
-            // Its subcommands inherit what is hidden.
-            return family;
-        }
         family.mut_subcommands(|verb| {
             let verb_name = verb.get_name().to_owned();
             hide(verb, &[&name, &verb_name])

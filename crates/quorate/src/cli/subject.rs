@@ -46,7 +46,7 @@ const SUBJECTS: &[(&str, &[&str])] = &[
             "tokens revoke",
         ],
     ),
-    ("out", &["certs", "man"]),
+    ("out", &["certs", "certs list", "man"]),
     ("to", &["leader transfer"]),
 ];
 
@@ -88,8 +88,13 @@ pub(super) fn translate(
 }
 
 fn rejected_word(error: &clap::Error) -> Option<String> {
-    let word = error.get(ContextKind::InvalidArg)?;
-    (error.kind() == ErrorKind::UnknownArgument).then(|| word.to_string())
+    let kind = match error.kind() {
+        ErrorKind::UnknownArgument => ContextKind::InvalidArg,
+        // `certs DIR`
+        ErrorKind::InvalidSubcommand => ContextKind::InvalidSubcommand,
+        _ => return None,
+    };
+    error.get(kind).map(ToString::to_string)
 }
 
 /// The command that these words run, with its full name.

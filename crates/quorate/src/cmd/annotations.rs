@@ -153,7 +153,8 @@ async fn get(client: &Client, key: String) -> Result<CommandOutput, CliError> {
         }
         None => {
             let text = format!(
-                "annotation {key} does not exist; to read from the etcd keyspace, use `etcdctl get {key}`"
+                "annotation {key} does not exist; to read from the etcd keyspace, use `etcdctl get {}`",
+                crate::answer::shell_word(&key)
             );
             let answer = CommandOutput::new(&(), text)?;
             Ok(answer.exit_unless(false, Exit::Failed))

@@ -1,18 +1,27 @@
 //! `quorate certs`: generates certificates for replicas and clients.
 
+mod issued;
+
 use std::path::PathBuf;
 
 use serde::Serialize;
 
 use crate::answer::{CommandOutput, TableColumn, format_table};
 use crate::certs::{Authority, CertificateFiles};
+use crate::context::Context;
 use crate::error::CliError;
 
 #[derive(Debug, clap::Args)]
+#[command(subcommand_negates_reqs = true)]
 pub(crate) struct Args {
+    #[command(subcommand)]
+    command: Option<issued::Command>,
     /// Output directory. If it contains a CA from an earlier run, that CA signs the new certificates
-    #[arg(long, value_name = "DIR")]
-    out: PathBuf,
+    #[arg(long, value_name = "DIR", required = true)]
+    out: Option<PathBuf>,
+    /// Give each holder a directory with ca.pem, cert.pem and key.pem, for --tls-dir and quorate.tls.certsDir
+    #[arg(long)]
+    per_holder: bool,
     /// Host names or IP addresses of the replicas; each gets a certificate
     #[arg(long, value_delimiter = ',', value_name = "HOST,…")]
     hosts: Vec<String>,
@@ -41,12 +50,28 @@ struct MadeView {
     key: String,
 }
 
-pub(crate) fn run(args: &Args) -> Result<CommandOutput, CliError> {
-    if args.hosts.is_empty() && args.clients == 0 && args.named_clients.is_empty() {
+impl Args {
+    fn has_holders(&self) -> bool {
+        !self.hosts.is_empty() || self.clients > 0 || !self.named_clients.is_empty()
+    }
+}
+
+pub(crate) async fn run(context: &Context, args: Args) -> Result<CommandOutput, CliError> {
+    match &args.command {
+        Some(_) if args.has_holders() => Err(CliError::usage(
+            "--hosts, --clients and --client only generate certificates",
+        )),
+        Some(command) => issued::run(context, command, args.out.as_deref()).await,
+        None => generate(&args),
+    }
+}
+
+fn generate(args: &Args) -> Result<CommandOutput, CliError> {
+    let Some(out) = args.out.as_deref().filter(|_| args.has_holders()) else {
         return Err(CliError::usage(
             "specify at least one of --hosts, --clients and --client",
         ));
-    }
+    };
     let clients: Vec<String> = (1..=args.clients)
         .map(|number| format!("client-{number}"))
         .chain(args.named_clients.iter().cloned())
@@ -54,10 +79,10 @@ pub(crate) fn run(args: &Args) -> Result<CommandOutput, CliError> {
     for name in args.hosts.iter().chain(&clients) {
         check_name(name)?;
     }
-    let authority = Authority::open(&args.out, args.years)?;
+    let authority = Authority::open(out, args.years)?.per_holder(args.per_holder);
     let is_there = |name: &&String| authority.paths(name).cert.exists();
     let kept: Vec<&String> = args.hosts.iter().chain(&clients).filter(is_there).collect();
-    let running = args.out.join(RUNNING);
+    let running = out.join(RUNNING);
     // Checked before anything is made, so that a second run changes nothing. An interrupted run is continued.
     if let Some(name) = kept.first()
         && !running.exists()
@@ -140,7 +165,9 @@ mod tests {
 
     fn args(out: &std::path::Path, hosts: &[&str], clients: u16) -> Args {
         Args {
-            out: out.to_owned(),
+            command: None,
+            per_holder: false,
+            out: Some(out.to_owned()),
             hosts: hosts.iter().map(|host| (*host).to_owned()).collect(),
             names: Vec::new(),
             clients,
@@ -152,10 +179,10 @@ mod tests {
     #[test]
     fn hosts_are_added_later_and_never_twice() {
         let dir = tempfile::tempdir().unwrap();
-        let first = run(&args(dir.path(), &["a.example", "10.0.0.1"], 1)).unwrap();
+        let first = generate(&args(dir.path(), &["a.example", "10.0.0.1"], 1)).unwrap();
         assert_eq!(first.json["made"].as_array().unwrap().len(), 3);
-        run(&args(dir.path(), &["b.example"], 0)).unwrap();
-        let error = run(&args(dir.path(), &["c.example", "a.example"], 0)).unwrap_err();
+        generate(&args(dir.path(), &["b.example"], 0)).unwrap();
+        let error = generate(&args(dir.path(), &["c.example", "a.example"], 0)).unwrap_err();
         assert!(error.to_string().contains("a.example"), "{error}");
         assert!(!dir.path().join("c.example.pem").exists());
     }
@@ -163,26 +190,26 @@ mod tests {
     #[test]
     fn an_interrupted_run_is_repeated_as_it_was() {
         let dir = tempfile::tempdir().unwrap();
-        run(&args(dir.path(), &["a", "b"], 1)).unwrap();
+        generate(&args(dir.path(), &["a", "b"], 1)).unwrap();
         let made = std::fs::read(dir.path().join("a.pem")).unwrap();
         // As if the run had been killed at `b`.
         std::fs::write(dir.path().join(RUNNING), "").unwrap();
         std::fs::remove_file(dir.path().join("b.pem")).unwrap();
         std::fs::remove_file(dir.path().join("client-1.pem")).unwrap();
         std::fs::remove_file(dir.path().join("client-1-key.pem")).unwrap();
-        let again = run(&args(dir.path(), &["a", "b"], 1)).unwrap();
+        let again = generate(&args(dir.path(), &["a", "b"], 1)).unwrap();
         assert_eq!(again.json["kept"], serde_json::json!(["a"]));
         assert_eq!(again.json["made"].as_array().unwrap().len(), 2);
         assert_eq!(std::fs::read(dir.path().join("a.pem")).unwrap(), made);
-        assert!(run(&args(dir.path(), &["a", "b"], 1)).is_err());
+        assert!(generate(&args(dir.path(), &["a", "b"], 1)).is_err());
     }
 
     #[test]
     fn a_name_that_is_no_host_is_refused() {
         let dir = tempfile::tempdir().unwrap();
         for host in ["", "../x", "a/b", "ca", "-x", "a b"] {
-            assert!(run(&args(dir.path(), &[host], 0)).is_err(), "{host}");
+            assert!(generate(&args(dir.path(), &[host], 0)).is_err(), "{host}");
         }
-        assert!(run(&args(dir.path(), &[], 0)).is_err());
+        assert!(generate(&args(dir.path(), &[], 0)).is_err());
     }
 }

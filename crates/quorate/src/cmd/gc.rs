@@ -232,7 +232,7 @@ async fn pause(
     let text = format!(
         "garbage collection is paused until {}; to resume, run `quorate gc resume --ticket {}`",
         format_timestamp(view.until),
-        view.ticket
+        crate::answer::shell_word(&view.ticket)
     );
     CommandOutput::new(&view, text)
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use quorate_meta::Ts;
 use quorate_meta::text::rfc3339;
 use quorate_rpc::proto::quorate::admin::{
-    CreateTokenRequest, ListTokensRequest, RevokeTokenRequest, Token,
+    Confirmation, CreateTokenRequest, ListTokensRequest, RevokeTokenRequest, Token,
 };
 use quorate_rpc::{Client, Retry, Role};
 use serde::Serialize;
@@ -66,6 +66,9 @@ struct TokenView {
     /// What callers send; only for a token that was just created.
     #[serde(skip_serializing_if = "Option::is_none")]
     secret: Option<String>,
+    /// The replicas that have not confirmed a revocation.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    unconfirmed_replicas: Option<Vec<u64>>,
 }
 
 pub(crate) async fn run(context: &Context, command: Command) -> Result<CommandOutput, CliError> {
@@ -180,12 +183,29 @@ async fn revoke(client: &Client, token: String) -> Result<CommandOutput, CliErro
             async move { admin(leader).revoke_token(request).await }
         })
         .await?;
-    let view = view_of(reply.token.unwrap_or_default());
+    let mut view = view_of(reply.token.unwrap_or_default());
     let text = format!(
-        "revoked token {}; no replica accepts it any more",
-        view.name
+        "revoked token {}; {}",
+        view.name,
+        confirmation_text(reply.confirmation.as_ref())
     );
+    view.unconfirmed_replicas = reply.confirmation.map(|it| it.pending);
     CommandOutput::new(&view, text)
+}
+
+/// Says which replicas may still accept a revoked credential.
+pub(super) fn confirmation_text(confirmation: Option<&Confirmation>) -> String {
+    match confirmation.map(|it| &it.pending[..]) {
+        None => "each replica rejects it once it has caught up".to_owned(),
+        Some([]) => "no replica accepts it any more".to_owned(),
+        Some(pending) => {
+            let names: Vec<_> = pending.iter().map(|id| format!("replica {id}")).collect();
+            format!(
+                "not confirmed by {}: a replica accepts it until it has caught up",
+                names.join(", ")
+            )
+        }
+    }
 }
 
 fn view_of(token: Token) -> TokenView {
@@ -201,6 +221,7 @@ fn view_of(token: Token) -> TokenView {
         expired: token.expired,
         key_prefixes: token.key_prefixes,
         secret: None,
+        unconfirmed_replicas: None,
     }
 }
 

@@ -34,6 +34,8 @@ pub(crate) const COMMANDS: &[(&str, &str, Option<i32>)] = &[
     ("console", "--no-browser", Some(3)),
     ("debug", "FOLDER/debug.json", Some(3)),
     ("certs", "--out FOLDER/certs --hosts a", Some(0)),
+    ("certs list", "FOLDER/none", Some(1)),
+    ("certs revoke", "FOLDER/none", Some(1)),
     ("collections create", "c --field id:int64:primary", Some(3)),
     ("collections list", "", Some(3)),
     ("collections show", "c", Some(3)),
@@ -250,9 +252,10 @@ fn no_command_is_missing_here() {
         let shown = command.get_subcommands();
         for command in shown.filter(|command| !command.is_hide_set()) {
             let path = format!("{path} {}", command.get_name());
-            if command.is_subcommand_required_set() {
+            if command.is_subcommand_required_set() || command.is_subcommand_negates_reqs_set() {
                 add(command, &path, names);
-            } else {
+            }
+            if !command.is_subcommand_required_set() {
                 names.push(path.trim().to_owned());
             }
         }

@@ -354,7 +354,9 @@ impl Keeper {
     ) -> Result<(PeerLink, HelloResponse), Failure> {
         let dialer = dialer.clone().at(socket);
         let link = PeerLink::new(self.route.clone(), &dialer, &self.settings.requests);
-        let hello = link.hello(CONNECT_TIMEOUT).await;
+        let hello = link
+            .hello((self.settings.has_authentication)(), CONNECT_TIMEOUT)
+            .await;
         // A restored copy may have been given an IP address that the member had before.
         if source == Source::Resolved {
             let successor = hello
@@ -454,7 +456,9 @@ impl Keeper {
         PEER_FAILURES.with(member()).increment(0);
         loop {
             let sent = Instant::now();
-            let hello = link.hello(CONNECT_TIMEOUT).await;
+            let hello = link
+                .hello((self.settings.has_authentication)(), CONNECT_TIMEOUT)
+                .await;
             let Ok(hello) = hello.and_then(|hello| self.verified(hello)) else {
                 return;
             };

@@ -1,6 +1,6 @@
-//! Access tokens indexed by hash, for a lock-free lookup on every request.
+//! Access tokens and revoked certificates, indexed for a lock-free lookup on every request.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -32,6 +32,8 @@ pub struct KnownToken {
 #[derive(Debug, Default)]
 pub struct KnownTokens {
     by_hash: HashMap<Hash, Arc<KnownToken>>,
+    revoked: HashSet<String>,
+    generation: u64,
     /// Translates the cluster's timestamps into agreed time.
     time: TimeRow,
     pace: Arc<FollowerTime>,
@@ -73,8 +75,8 @@ impl FollowerTime {
 }
 
 impl KnownTokens {
-    /// The tokens of a state, expired ones included.
-    pub(super) fn of(state: &State, pace: &Arc<FollowerTime>) -> Self {
+    /// The tokens of a later state, expired ones included.
+    pub(super) fn next(&self, state: &State, pace: &Arc<FollowerTime>) -> Self {
         let tokens = state.access_tokens().filter_map(|row| {
             let [made_at, ends_at] = [row.created_at, row.expires_at].map(|at| Ts(at).ms());
             let token = KnownToken {
@@ -88,9 +90,25 @@ impl KnownTokens {
         });
         Self {
             by_hash: tokens.collect(),
+            revoked: state
+                .revoked_certificates()
+                .iter()
+                .map(|it| it.key_id.clone())
+                .collect(),
+            generation: self.generation + 1,
             time: state.time().clone(),
             pace: pace.clone(),
         }
+    }
+
+    /// A number that changes with the tokens and the revoked certificates. It is valid only within this process.
+    pub fn generation(&self) -> u64 {
+        self.generation
+    }
+
+    /// The key IDs of the revoked certificates.
+    pub fn revoked(&self) -> &HashSet<String> {
+        &self.revoked
     }
 
     /// The cluster's agreed time, as this replica estimates it.

@@ -122,7 +122,15 @@ impl Call {
         }
     }
 
-    /// As in etcd, it needs no user: clients and probes call it to find members.
+    /// It needed no user before etcd 3.5.28.
+    pub(super) const fn formerly_without_user(self) -> Self {
+        Self {
+            users: Users::FormerlyAnonymous,
+            ..self
+        }
+    }
+
+    /// It needs no user, because probes call it.
     pub(super) const fn without_user(self) -> Self {
         Self {
             users: Users::Anonymous,

@@ -402,6 +402,12 @@ pub(super) static CALLS: &[Call] = &[
     changes("/quorate.admin.v1.Admin/MoveMilvus", OPERATOR, ALLOWED).within(MOVE_TIMEOUT),
     changes("/quorate.admin.v1.Admin/CreateToken", OPERATOR, UNRELATED),
     changes("/quorate.admin.v1.Admin/RevokeToken", OPERATOR, UNRELATED),
+    changes(
+        "/quorate.admin.v1.Admin/RevokeCertificate",
+        OPERATOR,
+        UNRELATED,
+    ),
+    reads("/quorate.admin.v1.Admin/GetCertificateRules", OPERATOR).or_stale(),
     reads("/quorate.admin.v1.Admin/ListTokens", OPERATOR).or_stale(),
     reads("/quorate.admin.v1.Admin/ListAudit", OPERATOR)
         .or_stale()
@@ -591,7 +597,7 @@ pub(super) static CALLS: &[Call] = &[
         .local()
         .gateway(&["election/observe"]),
     reads("/etcdserverpb.Cluster/MemberList", ANY_ROLE)
-        .without_user()
+        .formerly_without_user()
         .within_bounds()
         .local()
         .gateway(&["cluster/member/list"]),

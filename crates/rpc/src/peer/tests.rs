@@ -205,7 +205,7 @@ fn a_route_survives_its_header_and_garbage_is_no_route() {
 async fn a_closed_connection_is_reported_without_a_request() {
     let mut server = Echo::default().serve();
     let link = link(&server.address);
-    link.hello(TIMEOUT).await.unwrap();
+    link.hello(false, TIMEOUT).await.unwrap();
     assert!(link.control_closed().now_or_never().is_none());
     server.kill();
     let closed = tokio::time::timeout(TIMEOUT, link.control_closed());

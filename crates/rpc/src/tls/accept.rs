@@ -189,8 +189,23 @@ impl Acceptor {
                     .any(|name| name == b"http/1.1");
                 let stream =
                     Box::new(Box::pin(hello.into_stream(acceptor.config().clone())).await?);
-                ServerConnection::new(Either::Right(stream), slot, tls.asks_callers())
-                    .offering_http1(offers_http1)
+                let chain = stream
+                    .get_ref()
+                    .1
+                    .peer_certificates()
+                    .unwrap_or_default()
+                    .to_vec();
+                let connection =
+                    ServerConnection::new(Either::Right(stream), slot, tls.asks_callers());
+                if !tls
+                    .credentials()
+                    .sources()
+                    .revocations
+                    .admit(connection.line(), &chain)
+                {
+                    return Err(io::Error::other("its certificate is revoked"));
+                }
+                connection.offering_http1(offers_http1)
             }
         };
         connection.line().set_from_sidecar(is_from_sidecar);

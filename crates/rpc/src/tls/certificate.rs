@@ -15,7 +15,7 @@ use super::{PEER_NAME, TlsError};
 const DAY_SECONDS: i64 = 24 * 3600;
 
 /// A certificate that connections need.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Certificate {
     /// The file it is in.
     pub file: PathBuf,
@@ -23,6 +23,10 @@ pub struct Certificate {
     pub name: String,
     /// Until when it is valid, in seconds since 1970.
     pub expires: i64,
+    /// Identifies its public key; see [`key_id`].
+    pub key_id: String,
+    /// The whole certificate.
+    pub der: Vec<u8>,
 }
 
 impl Certificate {
@@ -37,6 +41,16 @@ impl Certificate {
             .filter_map(parse)
             .map(|one| told(file, &one))
             .collect())
+    }
+
+    /// Whether it is valid for a host name or an IP address.
+    pub fn is_for_host(&self, host: &str) -> bool {
+        is_for_host(&self.der[..].into(), host)
+    }
+
+    /// Whether it is a CA's.
+    pub fn is_ca(&self) -> bool {
+        parse(&self.der[..].into()).is_some_and(|it| it.is_ca())
     }
 
     /// Whole days it is valid yet; below 0 once it has expired.
@@ -78,6 +92,8 @@ fn told(file: &Path, certificate: &X509Certificate<'_>) -> Certificate {
         file: file.to_owned(),
         name: name_of(certificate).unwrap_or_default(),
         expires: certificate.validity().not_after.timestamp(),
+        key_id: key_id(certificate.public_key().raw),
+        der: certificate.as_raw().to_vec(),
     }
 }
 
@@ -107,16 +123,27 @@ fn name_of(certificate: &X509Certificate<'_>) -> Option<String> {
     (!name.chars().any(char::is_control)).then(|| name.to_owned())
 }
 
-/// The common name of a certificate's subject; for messages only, never for a decision.
+/// The common name of a certificate's subject. It decides roles, users and allowed names, so the certificate must have
+/// been verified.
 pub(super) fn common_name(certificate: &CertificateDer<'_>) -> Option<String> {
     name_of(&parse(certificate)?)
 }
 
 /// Whether the certificate carries the name of replicas.
 pub(super) fn is_peer(certificate: &CertificateDer<'_>) -> bool {
+    is_for_host(certificate, PEER_NAME)
+}
+
+/// The ID of a public key in DER. Unlike a serial number it is unique across CAs, and unlike the hash of a certificate
+/// it cannot be changed by altering the signature.
+pub fn key_id(public_key: &[u8]) -> String {
+    blake3::hash(public_key).to_string()
+}
+
+pub(super) fn is_for_host(certificate: &CertificateDer<'_>, host: &str) -> bool {
     let (Ok(parsed), Ok(name)) = (
         ParsedCertificate::try_from(certificate),
-        ServerName::try_from(PEER_NAME),
+        ServerName::try_from(host),
     ) else {
         return false;
     };

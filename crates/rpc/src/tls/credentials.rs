@@ -17,6 +17,7 @@ use tokio_rustls::rustls::{self, ClientConfig, InconsistentKeys, RootCertStore, 
 
 use super::certificate::{self, Certificate, is_peer};
 use super::pem::{certificates, private_key};
+use super::revocation::{Revocations, read_serials};
 use super::verify::{self, ClientVerifier, ServerVerifier, Trust};
 use super::{TlsError, TlsFiles, TlsOptions, TlsProtocols, holder};
 use crate::causes::with_causes;
@@ -28,8 +29,8 @@ const ALPN_H2: &[u8] = b"h2";
 
 /// A party's certificate and the authorities it trusts.
 ///
-/// Each new connection uses what the files hold when it is opened; open connections stay. Files that cannot be used
-/// change nothing, and neither does a certificate whose key is yet to be replaced.
+/// Each new connection uses what the files hold when it is opened; open ones stay unless they are revoked. Files that
+/// cannot be used change nothing, and neither does a certificate whose key is yet to be replaced.
 #[derive(Clone)]
 pub struct TlsCredentials(Arc<Shared>);
 
@@ -57,6 +58,7 @@ pub(super) struct Sources {
     pub(super) admits_anonymous: bool,
     pub(super) options: TlsOptions,
     pub(super) protocols: TlsProtocols,
+    pub(super) revocations: Arc<Revocations>,
 }
 
 /// What was read last.
@@ -188,6 +190,10 @@ impl<'a> Own<'a> {
 impl Sources {
     fn load(&self) -> Result<Loaded, TlsError> {
         self.protocols.check()?;
+        // First, so that a problem with another file delays no revocation.
+        if let Some(path) = &self.options.crl {
+            self.revocations.set_serials(&read_serials(path)?);
+        }
         let provider = self.protocols.provider();
         let own = Own::read(&self.files, &provider)?;
         let outgoing = Own::read(&self.options.outgoing, &provider)?;
@@ -260,18 +266,12 @@ impl Sources {
         own.into_iter().flatten().chain(&self.believed)
     }
 
-    fn trust(&self, authorities: &Authorities<'_>) -> Result<Trust, TlsError> {
-        Ok(Trust {
+    fn trust(&self, authorities: &Authorities<'_>) -> Trust {
+        Trust {
             roots: authorities.iter().map(|(_, root)| root.clone()).collect(),
-            revoked: self
-                .options
-                .crl
-                .as_deref()
-                .map(verify::revoked_serials)
-                .transpose()?
-                .unwrap_or_default(),
+            revocations: self.revocations.clone(),
             algorithms: self.protocols.provider().signature_verification_algorithms,
-        })
+        }
     }
 
     /// Verifies clients' certificates by these authorities. `admits_anonymous`: clients need not show one.
@@ -290,7 +290,7 @@ impl Sources {
         let webpki = builder.build().map_err(unusable_authority(authorities))?;
         Ok(Arc::new(ClientVerifier {
             webpki,
-            trust: self.trust(authorities)?,
+            trust: self.trust(authorities),
             options,
         }))
     }
@@ -314,7 +314,7 @@ impl Sources {
         };
         let verifier = Arc::new(ServerVerifier {
             webpki,
-            trust: self.trust(believed)?,
+            trust: self.trust(believed),
         });
         let builder = ClientConfig::builder_with_provider(provider.clone())
             .with_protocol_versions(&self.protocols.versions());

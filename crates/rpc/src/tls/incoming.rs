@@ -28,7 +28,7 @@ pub struct Caller {
     pub address: Option<SocketAddr>,
     /// Common name of its certificate; empty when it showed none, or one without a name.
     pub name: String,
-    /// Whether its certificate is a replica's.
+    /// Whether it is a replica. Its certificate sets this, and a replica's client ports clear it.
     pub is_peer: bool,
     /// Whether it was asked for a certificate. A replica shows its own then.
     pub was_asked: bool,

@@ -57,21 +57,41 @@ fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> String {
 /// The certificates in a file, at least one.
 pub(super) fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
     let text = read_pem(path)?;
-    let found = CertificateDer::pem_slice_iter(text.as_bytes()).collect::<Result<Vec<_>, _>>();
-    match found {
-        Ok(found) if !found.is_empty() => Ok(found),
-        Ok(_) => Err(content(path, "certificate", &text, None)),
-        Err(error) => Err(content(path, "certificate", &text, Some(&error))),
+    sections(path, "certificate", &text)
+}
+
+/// All sections of a kind, at least one. Damage to any section rejects the file.
+pub(super) fn sections<T: PemObject>(
+    path: &Path,
+    wanted: &'static str,
+    text: &str,
+) -> Result<Vec<T>, TlsError> {
+    match T::pem_slice_iter(text.as_bytes()).collect::<Result<Vec<_>, _>>() {
+        Err(error) => Err(content(path, wanted, text, Some(&error))),
+        Ok(found) if found.is_empty() => Err(content(path, wanted, text, None)),
+        Ok(found) if is_whole(text) => Ok(found),
+        Ok(_) => Err(TlsError::Content {
+            path: path.to_owned(),
+            wanted,
+            found: "it is truncated: a BEGIN or END line is missing",
+        }),
     }
+}
+
+/// The parser takes a section without its first line for a comment, and likewise the start of such a line.
+fn is_whole(text: &str) -> bool {
+    let count = |marker| text.lines().filter(|line| line.starts_with(marker)).count();
+    count("-----BEGIN ") == count("-----END ")
+        && !text
+            .lines()
+            .last()
+            .is_some_and(|line| "-----BEGIN ".starts_with(line))
 }
 
 /// The first private key in a file.
 pub(super) fn private_key(path: &Path) -> Result<PrivateKeyDer<'static>, TlsError> {
     let text = read_pem(path)?;
-    PrivateKeyDer::from_pem_slice(text.as_bytes()).map_err(|error| {
-        let damage = (!matches!(error, Error::NoItemsFound)).then_some(&error);
-        content(path, "private key", &text, damage)
-    })
+    Ok(sections(path, "private key", &text)?.swap_remove(0))
 }
 
 fn content(path: &Path, wanted: &'static str, text: &str, damage: Option<&Error>) -> TlsError {
@@ -124,6 +144,33 @@ mod tests {
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(file.path(), bytes).unwrap();
         file
+    }
+
+    #[test]
+    fn a_bundle_that_lacks_part_of_a_section_is_rejected() {
+        let one = "-----BEGIN CERTIFICATE-----\nAAAA\nAAAA\n-----END CERTIFICATE-----";
+        let read = |text: String| {
+            sections::<CertificateDer<'_>>(
+                Path::new("ca.pem"),
+                "certificate",
+                &decode(text.as_bytes()),
+            )
+        };
+        assert_eq!(
+            read(format!("{one}\n# next\n{one}"))
+                .map(|all| all.len())
+                .ok(),
+            Some(2)
+        );
+        for length in 1..one.len() {
+            assert!(
+                read(format!("{one}\n{}", &one[..length])).is_err(),
+                "{length}"
+            );
+        }
+        for lost in 1..35 {
+            assert!(read(format!("{}\n{one}", &one[lost..])).is_err(), "{lost}");
+        }
     }
 
     #[test]

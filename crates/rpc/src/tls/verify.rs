@@ -3,7 +3,6 @@
 //! Two kinds of certificates that webpki rejects are common with etcd, so they are checked here: X.509 version 1, and
 //! a CA certificate that is used as a server's or client's. A trusted CA must have signed them directly.
 
-use std::path::Path;
 use std::sync::Arc;
 
 use tokio_rustls::rustls::client::danger::{
@@ -11,10 +10,8 @@ use tokio_rustls::rustls::client::danger::{
 };
 use tokio_rustls::rustls::client::{WebPkiServerVerifier, verify_server_name};
 use tokio_rustls::rustls::crypto::{self, WebPkiSupportedAlgorithms};
-use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{
-    CertificateDer, CertificateRevocationListDer, ServerName, SignatureVerificationAlgorithm,
-    UnixTime,
+    CertificateDer, ServerName, SignatureVerificationAlgorithm, UnixTime,
 };
 use tokio_rustls::rustls::server::ParsedCertificate;
 use tokio_rustls::rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
@@ -22,11 +19,12 @@ use tokio_rustls::rustls::{
     CertificateError, DigitallySignedStruct, DistinguishedName, Error, OtherError, SignatureScheme,
 };
 use x509_parser::extensions::{ExtendedKeyUsage, ParsedExtension};
-use x509_parser::prelude::{CertificateRevocationList, FromDer, X509Certificate, X509Version};
+use x509_parser::prelude::{X509Certificate, X509Version};
 use x509_parser::public_key::PublicKey;
 
-use super::certificate::{common_name, parse};
-use super::{TlsError, TlsOptions, read_pem};
+use super::TlsOptions;
+use super::certificate::parse;
+use super::revocation::{Revocations, is_allowed};
 
 /// Parts of the library's errors, and what each means for the operator.
 const EXPLANATIONS: [(&str, &str); 10] = [
@@ -45,7 +43,10 @@ const EXPLANATIONS: [(&str, &str); 10] = [
         "is a CA certificate that no trusted CA signed directly; trust it, or reissue it with \
          basicConstraints=CA:FALSE",
     ),
-    ("Revoked", "is on the certificate revocation list"),
+    (
+        "Revoked",
+        "is on the certificate revocation list, or the cluster has revoked it",
+    ),
     (
         "NotAllowed",
         "has none of the allowed host names or common names",
@@ -93,36 +94,11 @@ const RSA_BYTES_MIN: usize = 2048 / 8;
 #[error("the RSA key is too short")]
 struct ShortRsaKey;
 
-/// The serial numbers in a revocation list. As in etcd, the file is trusted, whatever its signature and age.
-pub(super) fn revoked_serials(path: &Path) -> Result<Vec<Vec<u8>>, TlsError> {
-    let text = read_pem(path)?;
-    let mut lists: Vec<_> = CertificateRevocationListDer::pem_slice_iter(text.as_bytes())
-        .flatten()
-        .collect();
-    if lists.is_empty() {
-        lists.push(std::fs::read(path).unwrap_or_default().into());
-    }
-    let mut serials = Vec::new();
-    for list in &lists {
-        let (_, list) =
-            CertificateRevocationList::from_der(list).map_err(|_| TlsError::Content {
-                path: path.to_owned(),
-                wanted: "certificate revocation list",
-                found: "it is none in DER either",
-            })?;
-        serials.extend(
-            list.iter_revoked_certificates()
-                .map(|it| it.serial().to_bytes_be()),
-        );
-    }
-    Ok(serials)
-}
-
 /// What both sides of a connection check.
 #[derive(Clone, Debug)]
 pub(super) struct Trust {
     pub(super) roots: Vec<CertificateDer<'static>>,
-    pub(super) revoked: Vec<Vec<u8>>,
+    pub(super) revocations: Arc<Revocations>,
     pub(super) algorithms: WebPkiSupportedAlgorithms,
 }
 
@@ -144,11 +120,7 @@ impl Trust {
         leaf: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
     ) -> Result<(), Error> {
-        let mut chain = std::iter::once(leaf)
-            .chain(intermediates)
-            .filter(|_| !self.revoked.is_empty());
-        let is_revoked = |it: X509Certificate<'_>| self.revoked.contains(&it.serial.to_bytes_be());
-        match chain.any(|it| parse(it).is_none_or(is_revoked)) {
+        match self.revocations.rejects(leaf, intermediates) {
             true => Err(CertificateError::Revoked.into()),
             false => Ok(()),
         }
@@ -286,26 +258,6 @@ pub(super) struct ClientVerifier {
     pub(super) options: TlsOptions,
 }
 
-impl ClientVerifier {
-    fn is_allowed(&self, leaf: &CertificateDer<'_>) -> bool {
-        let TlsOptions {
-            allowed_hosts,
-            allowed_names,
-            ..
-        } = &self.options;
-        let has_host = |host: &String| match (
-            ParsedCertificate::try_from(leaf),
-            ServerName::try_from(host.as_str()),
-        ) {
-            (Ok(leaf), Ok(host)) => verify_server_name(&leaf, &host).is_ok(),
-            _ => false,
-        };
-        (allowed_hosts.is_empty() || allowed_hosts.iter().any(has_host))
-            && (allowed_names.is_empty()
-                || common_name(leaf).is_some_and(|name| allowed_names.contains(&name)))
-    }
-}
-
 impl ClientCertVerifier for ClientVerifier {
     fn client_auth_mandatory(&self) -> bool {
         self.webpki.client_auth_mandatory()
@@ -326,7 +278,11 @@ impl ClientCertVerifier for ClientVerifier {
                 .check_rejected(error, leaf, now, |usage| usage.client_auth)?;
         }
         self.trust.check_revocation(leaf, intermediates)?;
-        match self.is_allowed(leaf) {
+        match is_allowed(
+            leaf,
+            &self.options.allowed_names,
+            &self.options.allowed_hosts,
+        ) {
             true => Ok(ClientCertVerified::assertion()),
             false => Err(CertificateError::Other(OtherError(Arc::new(NotAllowed))).into()),
         }

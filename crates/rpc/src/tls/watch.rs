@@ -97,6 +97,7 @@ mod tests {
                 file: "host1.pem".into(),
                 name: "host1".to_owned(),
                 expires: expires_day * 24 * 3600,
+                ..Default::default()
             };
             certificate.warning(now).unwrap_or_default()
         };

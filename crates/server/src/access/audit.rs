@@ -42,7 +42,7 @@ const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
 /// Which replica executes an action.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Executor {
+enum Executor {
     /// The leader, on behalf of the cluster.
     Leader,
     /// The replica that received the request. The action affects only that replica.
@@ -116,14 +116,29 @@ pub(crate) struct AuditTrail {
 }
 
 impl AuditTrail {
+    /// Records that a client downloads a snapshot from this replica.
+    pub(crate) async fn record_download<R>(
+        &self,
+        request: &tonic::Request<R>,
+        what: &str,
+    ) -> Result<Recorded, Status> {
+        let (who, by_program) = (
+            self.gate.client_name(request),
+            !self.gate.is_operator(request),
+        );
+        self.record(Executor::Receiver, &who, what, by_program)
+            .await
+    }
+
     /// Records that the client `who` has requested the action `what`. After an error, the action must not be executed.
-    pub(crate) async fn record(
+    async fn record(
         &self,
         executor: Executor,
         who: &str,
         what: &str,
+        by_program: bool,
     ) -> Result<Recorded, Status> {
-        let number = self.record_start(executor, who, what).await?;
+        let number = self.record_start(executor, who, what, by_program).await?;
         let trail = self.clone();
         Ok(Recorded { trail, number })
     }
@@ -133,6 +148,7 @@ impl AuditTrail {
         executor: Executor,
         who: &str,
         what: &str,
+        by_program: bool,
     ) -> Result<Option<u64>, Status> {
         let (who, what) = (trail_text(who), trail_text(what));
         tracing::info!(who, "requested {what}");
@@ -140,6 +156,7 @@ impl AuditTrail {
             let request = RecordRequest {
                 who,
                 what,
+                by_program,
                 ..Default::default()
             };
             let recorded = timeout(RPC_TIMEOUT, self.send_record(request)).await;
@@ -152,7 +169,13 @@ impl AuditTrail {
                 Some,
             ));
         }
-        match self.host.member()?.admin().record_audit(&who, &what).await {
+        match self
+            .host
+            .member()?
+            .admin()
+            .record_audit(&who, &what, by_program)
+            .await
+        {
             Ok(number) => Ok(Some(number)),
             Err(error) if is_trail_inactive(&error) => Ok(None),
             Err(ApiError::Unknown(reason)) => Err(not_applied(Status::unavailable(format!(
@@ -223,7 +246,7 @@ impl AuditTrail {
         let recorded = if request.outcome.is_empty() {
             replica
                 .admin()
-                .record_audit(&request.who, &request.what)
+                .record_audit(&request.who, &request.what, request.by_program)
                 .await
         } else {
             let number = request.number;
@@ -262,8 +285,9 @@ impl Auditor for AuditTrail {
         let trail = self.clone();
         let credentials = (request.extensions, request.headers);
         let who = self.gate.client_name(&credentials);
-        let is_program = is_from_milvus(request.headers) || !self.gate.is_operator(&credentials);
-        let is_skipped = request.call.is_routine_for_programs && is_program;
+        let by_program = !self.gate.is_operator(&credentials);
+        let is_skipped =
+            request.call.is_routine_for_programs && (by_program || is_from_milvus(request.headers));
         let what = (!is_skipped).then(|| self.describe(request));
         // `init` is recorded afterwards, because there is no Raft log before it.
         let is_init = request.message.is::<InitRequest>();
@@ -281,7 +305,7 @@ impl Auditor for AuditTrail {
                     })
                 }
                 Some(what) => {
-                    let recorded = trail.record(executor, &who, &what).await?;
+                    let recorded = trail.record(executor, &who, &what, by_program).await?;
                     Box::new(|response| recorded.end(action::outcome(response)).boxed())
                 }
             };

@@ -99,18 +99,20 @@ pub(crate) fn log_reach(config: &Config, has_etcd_auth: bool) {
     let ports = ports(config, has_etcd_auth);
     let told: Vec<String> = ports.iter().map(text).collect();
     let told = format!("port access: {}", told.join("; "));
-    let is_open = |port: &Port| {
-        let address = port.address.parse::<SocketAddr>();
-        port.open && address.is_ok_and(|address| !address.ip().is_loopback())
-    };
-    if ports.iter().any(is_open) {
+    if ports.iter().any(is_exposed) {
         tracing::warn!("{told}. Restrict these ports to trusted machines, or see docs/security.md");
     } else {
         tracing::info!("{told}");
     }
 }
 
-fn text(port: &Port) -> String {
+/// Whether other machines can use a port without authentication.
+pub(crate) fn is_exposed(port: &Port) -> bool {
+    let address = port.address.parse::<SocketAddr>();
+    port.open && address.is_ok_and(|address| !address.ip().is_loopback())
+}
+
+pub(crate) fn text(port: &Port) -> String {
     let tls = if port.tls { "with" } else { "without" };
     format!(
         "{} at {} {tls} TLS: {}",

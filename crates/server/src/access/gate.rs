@@ -1,166 +1,330 @@
-//! Identifies and authorizes clients, with the tokens and users in this replica's state.
+//! Identifies and authorizes clients, with the tokens and users in this replica's state
+//! (`docs/adr/0034-unknown-is-not-open.md`).
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use http::{Extensions, HeaderMap, header};
+use parking_lot::Mutex;
+use quorate_admin::trail_text;
 use quorate_etcd::KeyBounds;
-use quorate_etcd_server::{WatchBounds, permission_denied};
+use quorate_planted::planted;
+use quorate_replica::machine::MetaMachine;
 use quorate_replica::machine::tokens::KnownTokens;
-use quorate_rpc::calls::Users;
+use quorate_rpc::calls::{AnsweredBy, Users};
 use quorate_rpc::proto::quorate::admin::WhoAmIResponse;
-use quorate_rpc::tls::{Caller, OpenPort};
-use quorate_rpc::{Call, Role, call_origin};
-use tonic::{Request, Status};
+use quorate_rpc::tls::OpenPort;
+use quorate_rpc::{Call, Role};
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep, timeout};
+use tonic::{Code, Status};
 
+use super::rejections::Rejections;
 use super::{
-    Access, AccessError, Authorized, Credential, Credentials, Known, is_valid_password, open_ports,
+    Access, AccessError, CallerIdentity, Credential, Credentials, Known, Presented,
+    is_valid_password, open_ports,
 };
+use crate::metrics;
+use crate::replica::Replica;
 use crate::replica::host::Host;
 
-/// The path of the method that forms a cluster.
+const ADMIN: &str = "/quorate.admin.v1.Admin/";
 const INIT: &str = "/quorate.admin.v1.Admin/Init";
-
-/// A method that every client with access to keys may call.
-const RANGE: &str = "/etcdserverpb.KV/Range";
+const STATUS: &str = "/quorate.admin.v1.Admin/Status";
+/// Selects etcd's errors.
+pub(super) const RANGE: &str = "/etcdserverpb.KV/Range";
 
 /// How long a rejected request waits for this replica to catch up, in case its user or permission is new.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
+/// The same for an unknown token, and for a replica that is about to finish joining.
+const SHORT_WAIT: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-/// The [generation](quorate_etcd::auth::AuthStore::generation) of the users with which a request was authorized.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct AuthGeneration(u64);
+/// What this process knows about the credentials of its cluster.
+#[derive(Clone, Copy)]
+enum Knowledge<'a> {
+    /// It has no cluster and no data, so its settings are all there is.
+    NoCluster,
+    /// It belongs to a cluster, but its state cannot say whether authentication is enabled, or what is revoked.
+    Unknown,
+    /// Its applied state decides.
+    Applied(&'a Replica),
+}
+
+/// Changes whenever a client's access may have changed, other than by the passing of time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Generation {
+    NoCluster,
+    Unknown,
+    Applied { users: u64, tokens: u64 },
+}
+
+/// Whether a request is new. As in etcd, one that was admitted may outlive its user's token.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Stage {
+    New,
+    Admitted,
+}
 
 /// The access control that all ports share.
 pub(crate) struct Gate {
     host: Arc<Host>,
     access: Access,
+    rejections: Mutex<Rejections>,
+}
+
+fn machine(replica: &Replica) -> &MetaMachine {
+    replica.consensus().store().machine()
+}
+
+impl Knowledge<'_> {
+    fn with_known<T>(self, stage: Stage, f: impl FnOnce(Known<'_>) -> T) -> T {
+        let Self::Applied(replica) = self else {
+            return f(Known {
+                tokens: &KnownTokens::default(),
+                users: None,
+                is_current: &|_| false,
+            });
+        };
+        let auth = machine(replica).auth();
+        f(Known {
+            tokens: &machine(replica).tokens(),
+            users: auth.is_enabled().then_some(&auth),
+            is_current: &|token| stage == Stage::Admitted || replica.etcd().use_token(token),
+        })
+    }
 }
 
 impl Gate {
     pub(crate) fn new(host: Arc<Host>) -> Arc<Self> {
         let access = Access::new(&host.config().access);
-        Arc::new(Self { host, access })
+        Arc::new(Self {
+            host,
+            access,
+            rejections: Mutex::default(),
+        })
     }
 
-    /// Admits or rejects a client's request. Both the regular path and the fast path call this, on every port.
+    fn knowledge(&self) -> Knowledge<'_> {
+        let host = &self.host;
+        match host.replica() {
+            Some(replica) if planted("unknown-is-open") => Knowledge::Applied(replica),
+            Some(replica) if !replica.has_joined() => Knowledge::Unknown,
+            Some(replica) if replica.is_caught_up() || host.has_etcd_auth() => {
+                Knowledge::Applied(replica)
+            }
+            _ if host.peers_have_auth() => Knowledge::Unknown,
+            Some(replica) => Knowledge::Applied(replica),
+            None => Knowledge::NoCluster,
+        }
+    }
+
+    /// Read it before authorizing.
+    pub(crate) fn generation(&self) -> Generation {
+        match self.knowledge() {
+            Knowledge::NoCluster => Generation::NoCluster,
+            Knowledge::Unknown => Generation::Unknown,
+            Knowledge::Applied(replica) => Generation::Applied {
+                users: machine(replica).auth().generation(),
+                tokens: machine(replica).tokens().generation(),
+            },
+        }
+    }
+
+    /// Signals changes of the credentials in the state, if there is one.
+    pub(super) fn changes(&self) -> Option<watch::Receiver<()>> {
+        self.host
+            .replica()
+            .map(|replica| machine(replica).auth_changes())
+    }
+
+    /// Whether every client may do everything.
+    pub(crate) fn is_open(&self) -> bool {
+        let is_known = matches!(self.knowledge(), Knowledge::Applied(replica) if machine(replica).tokens().revoked().is_empty());
+        is_known && !self.is_enforced() && !self.host.config().has_open_port()
+    }
+
+    /// Whether clients need credentials, because roles or etcd's authentication are enabled.
+    pub(super) fn is_enforced(&self) -> bool {
+        self.host.config().access.enabled || self.host.has_etcd_auth()
+    }
+
+    /// Admits or rejects a new request, and returns the etcd keys that its client may use.
     pub(crate) fn authorize(
         &self,
         path: &str,
         request: &impl Credentials,
-    ) -> Result<Authorized, AccessError> {
-        self.check(path, request, true)
+    ) -> Result<KeyBounds, AccessError> {
+        self.check(path, &request.presented(), Stage::New)
     }
 
-    /// Like [`authorize`](Self::authorize), for a request that was admitted before. As in etcd, it may outlive its
-    /// user's token.
-    pub(crate) fn authorize_again(
+    pub(super) fn check(
         &self,
         path: &str,
-        request: &impl Credentials,
-    ) -> Result<Authorized, AccessError> {
-        self.check(path, request, false)
-    }
-
-    fn check(
-        &self,
-        path: &str,
-        request: &impl Credentials,
-        checks_age: bool,
-    ) -> Result<Authorized, AccessError> {
-        let has_roles = self.host.config().access.enabled;
-        if !self.is_enforced() && !self.host.config().has_open_port() {
-            return Ok(Authorized::Unchecked);
-        }
-        let admitted = request.with_credentials(|extensions, headers| {
-            self.with_known(checks_age, |known| {
-                let has_users = known.users.is_some();
-                let at_open_port =
-                    |port| open_ports::authorize(port, path, self.host.settings().serves_milvus());
-                let by_credentials =
-                    || match self.access.authorize(known, path, extensions, headers) {
-                        Err(AccessError::NoUser)
-                            if !has_roles && Call::to(path).users == Users::Anonymous =>
-                        {
-                            Ok(None)
-                        }
-                        // Milvus's components cannot log in to the DataCoord, which returns no etcd keys to them.
-                        Err(AccessError::NoUser) if !has_roles => {
-                            at_open_port(OpenPort::DataCoord).or(Err(AccessError::NoUser))
-                        }
-                        admitted => admitted,
-                    };
-                let keys = match open_ports::of_request(extensions, headers) {
-                    Some(port @ OpenPort::Etcd) if has_users => {
-                        at_open_port(port).and_then(|_| by_credentials())
-                    }
-                    Some(port) => at_open_port(port),
-                    None if has_roles || has_users => by_credentials(),
-                    None => return Ok(Authorized::Unchecked),
-                };
-                keys.map(Authorized::Checked)
-            })
+        client: &Presented,
+        stage: Stage,
+    ) -> Result<KeyBounds, AccessError> {
+        let knowledge = self.knowledge();
+        let admitted = knowledge.with_known(stage, |known| {
+            let keys = self.check_with(known, path, client)?;
+            if matches!(knowledge, Knowledge::Unknown) {
+                self.check_unknown(known, path, client)?;
+            }
+            Ok(keys)
         });
         match admitted {
             // `Init` is exempt: before the cluster exists, there is no other replica that the client could try.
-            Err(AccessError::UnknownToken | AccessError::InvalidUserToken)
-                if path != INIT && !self.host.is_caught_up() =>
-            {
-                Err(AccessError::Behind)
-            }
+            Err(
+                AccessError::UnknownToken
+                | AccessError::InvalidUserToken
+                | AccessError::DeletedUser,
+            ) if path != INIT && !self.host.is_caught_up() => Err(AccessError::Behind),
             admitted => admitted,
         }
     }
 
-    /// Whether clients need credentials, because roles or etcd's authentication are enabled.
-    fn is_enforced(&self) -> bool {
-        self.host.config().access.enabled || self.host.has_etcd_auth()
+    fn check_with(
+        &self,
+        known: Known<'_>,
+        path: &str,
+        client: &Presented,
+    ) -> Result<KeyBounds, AccessError> {
+        // Its connection is about to be closed.
+        if client
+            .key_id
+            .as_deref()
+            .is_some_and(|key| known.tokens.revoked().contains(key))
+        {
+            return Err(AccessError::Unauthenticated(
+                "the certificate was revoked".to_owned(),
+            ));
+        }
+        let (has_roles, has_users) = (self.host.config().access.enabled, known.users.is_some());
+        let at_open_port =
+            |port| open_ports::authorize(port, path, self.host.settings().serves_milvus());
+        let by_credentials = || match self.access.authorize(known, path, client) {
+            Err(AccessError::NoUser) if !has_roles => match Call::to(path).users {
+                Users::Anonymous => Ok(KeyBounds::none()),
+                Users::FormerlyAnonymous if known.users.is_some_and(|it| !it.is_strict()) => {
+                    Ok(KeyBounds::none())
+                }
+                // Milvus's components cannot log in to the DataCoord, which returns no etcd keys to them.
+                _ => at_open_port(OpenPort::DataCoord).or(Err(AccessError::NoUser)),
+            },
+            admitted => admitted,
+        };
+        match client.open_port() {
+            Some(port @ OpenPort::Etcd) if has_users => {
+                at_open_port(port).and_then(|_| by_credentials())
+            }
+            Some(port) => at_open_port(port),
+            None if has_roles || has_users => by_credentials(),
+            None => Ok(KeyBounds::all()),
+        }
     }
 
-    /// The generation of the users as they are applied here. Read it before authorizing.
-    pub(crate) fn generation(&self) -> AuthGeneration {
-        AuthGeneration(
-            self.host
-                .replica()
-                .map_or(0, |replica| replica.etcd().auth().generation()),
-        )
+    /// Of the requests that the settings allow, admits those that the cluster's credentials do not protect.
+    fn check_unknown(
+        &self,
+        known: Known<'_>,
+        path: &str,
+        client: &Presented,
+    ) -> Result<(), AccessError> {
+        let call = Call::to(path);
+        let is_about_process = path.starts_with(ADMIN)
+            && call.answered_by == AnsweredBy::Receiver
+            && !call.answers_stream;
+        // A certificate may have been revoked, so it gets no data.
+        let is_admitted = path == STATUS
+            || call.users == Users::Anonymous
+            || client.open_port() == Some(OpenPort::DataCoord)
+            || self
+                .access
+                .identify(known, client)
+                .is_ok_and(|it| it.by == Credential::OperatorToken)
+            || (is_about_process && !self.host.peers_have_auth() && !self.host.has_etcd_auth())
+            || (is_about_process && self.access.authorize(known, path, client).is_ok());
+        match path {
+            _ if is_admitted => Ok(()),
+            INIT => Err(AccessError::Unauthenticated(Host::CLAIMED.to_owned())),
+            _ => Err(AccessError::Joining),
+        }
     }
 
-    /// Waits briefly until this replica has all changes of users that were acknowledged before now.
-    pub(super) async fn catch_up(&self) {
-        if let Some(replica) = self.host.replica() {
-            // Without a leader, the users that are applied here decide.
-            let _ = tokio::time::timeout(CATCH_UP_TIMEOUT, replica.catch_up()).await;
+    /// Waits briefly for the log entries that could turn a rejection into an admission.
+    pub(super) async fn catch_up(&self, error: &AccessError) {
+        use AccessError::{
+            DeletedUser, InvalidUserToken, Joining, NoUser, UnknownToken, UserDenied,
+        };
+        match (error, self.host.replica()) {
+            (UnknownToken, _) => sleep(SHORT_WAIT).await,
+            (Joining, Some(replica)) => {
+                let wait = replica
+                    .consensus()
+                    .leader()
+                    .map_or(SHORT_WAIT, |_| CATCH_UP_TIMEOUT);
+                let deadline = Instant::now() + wait;
+                while self.generation() == Generation::Unknown && Instant::now() < deadline {
+                    sleep(POLL_INTERVAL).await;
+                }
+            }
+            (NoUser | InvalidUserToken | DeletedUser | UserDenied(_), Some(replica)) => {
+                // Without a leader, the users that are applied here decide.
+                let _ = timeout(CATCH_UP_TIMEOUT, replica.catch_up()).await;
+            }
+            _ => {}
+        }
+    }
+
+    /// Counts a rejected request, and logs it with a rate limit.
+    pub(crate) fn note_rejection(&self, path: &str, client: &Presented, code: Code, reason: &str) {
+        let kind = if code == Code::PermissionDenied {
+            "role"
+        } else {
+            "unknown"
+        };
+        metrics::CLIENTS_REJECTED.with([kind]).increment(1);
+        let line = trail_text(&format!(
+            "rejected a request of {} to {path}: {reason}",
+            self.name_of(client)
+        ));
+        if self
+            .rejections
+            .lock()
+            .is_due(client.address, &line, Instant::now())
+        {
+            tracing::warn!("{line}");
         }
     }
 
     /// Whether this replica knows an unexpired token with this name and secret.
     pub(crate) fn is_valid_password(&self, name: &str, secret: &str) -> bool {
-        self.with_known(false, |known| is_valid_password(known.tokens, name, secret))
+        self.knowledge().with_known(Stage::Admitted, |known| {
+            is_valid_password(known.tokens, name, secret)
+        })
     }
 
-    fn caller_name(&self, extensions: &Extensions, headers: &HeaderMap) -> String {
-        match self.with_known(false, |known| {
-            self.access.identify(known, extensions, headers)
-        }) {
-            Ok(identity) => identity.to_string(),
-            // An invalid token is not an error while roles are disabled, so fall back to the address.
-            Err(_) => {
-                let origin = call_origin::origin(extensions, headers);
-                let address = origin.and_then(|origin| origin.address);
-                address.map_or_else(
-                    || "an unknown client".into(),
-                    |address| address.ip().to_string(),
-                )
-            }
-        }
+    fn identify(&self, client: &Presented) -> Result<CallerIdentity, AccessError> {
+        self.knowledge()
+            .with_known(Stage::Admitted, |known| self.access.identify(known, client))
+    }
+
+    fn name_of(&self, client: &Presented) -> String {
+        let anonymous = CallerIdentity {
+            by: Credential::Nothing,
+            address: client.address,
+        };
+        self.identify(client).unwrap_or(anonymous).to_string()
+    }
+
+    /// The client's name in the audit trail, in events and in `quorate keys`.
+    pub(crate) fn client_name(&self, request: &impl Credentials) -> String {
+        self.name_of(&request.presented())
     }
 
     /// Describes the client's identity and role, for the WhoAmI response.
     pub(crate) fn who_am_i(&self, request: &impl Credentials) -> WhoAmIResponse {
         let name = self.client_name(request);
-        let held = request.with_credentials(|extensions, headers| self.held(extensions, headers));
-        match held {
+        match self.held(&request.presented()) {
             Some((role, keys, held_by)) => WhoAmIResponse {
                 name,
                 role: role.name().to_owned(),
@@ -176,45 +340,20 @@ impl Gate {
     }
 
     /// The client's role, its key prefixes, and the kind of credential that grants them.
-    fn held(
-        &self,
-        extensions: &Extensions,
-        headers: &HeaderMap,
-    ) -> Option<(Role, KeyBounds, &'static str)> {
-        if !self.is_enforced() {
-            let role = match open_ports::of_request(extensions, headers) {
-                Some(_) => Role::Writer,
-                None => Role::Operator,
-            };
-            return Some((role, KeyBounds::all(), "roles off"));
+    fn held(&self, client: &Presented) -> Option<(Role, KeyBounds, &'static str)> {
+        if self.is_enforced() {
+            return self.identify(client).ok()?.held();
         }
-        self.with_known(false, |known| {
-            self.access
-                .identify(known, extensions, headers)
-                .ok()?
-                .held()
-        })
+        let role = client.open_port().map_or(Role::Operator, |_| Role::Writer);
+        Some((role, KeyBounds::all(), "roles off"))
     }
 
-    fn with_known<T>(&self, checks_age: bool, f: impl FnOnce(Known<'_>) -> T) -> T {
-        let Some(replica) = self.host.replica() else {
-            return f(Known {
-                tokens: &KnownTokens::default(),
-                users: None,
-                is_current: &|_| false,
-            });
-        };
-        let auth = replica.etcd().auth();
-        f(Known {
-            tokens: &replica.consensus().store().machine().tokens(),
-            users: auth.is_enabled().then_some(&auth),
-            is_current: &|token| !checks_age || replica.etcd().use_token(token),
-        })
+    /// Whether the client is an operator. Without roles, every client is, except at an open port.
+    pub(crate) fn is_operator(&self, request: &impl Credentials) -> bool {
+        matches!(self.held(&request.presented()), Some((Role::Operator, ..)))
     }
 
     /// The name of the etcd user that sent a request, unless that user is root or the client is no user.
-    ///
-    /// Fails if the client's credentials have become invalid since the request was admitted.
     pub(crate) fn restricted_user(
         &self,
         request: &impl Credentials,
@@ -222,90 +361,12 @@ impl Gate {
         if !self.host.has_etcd_auth() {
             return Ok(None);
         }
-        let identity = request.with_credentials(|extensions, headers| {
-            self.with_known(false, |known| {
-                self.access.identify(known, extensions, headers)
-            })
-        });
-        match identity.map_err(|error| error.to_status(RANGE))?.by {
+        let identity = self.identify(&request.presented());
+        Ok(match identity.map_err(|error| error.to_status(RANGE))?.by {
             Credential::User(name, keys) if !keys.as_ref().is_some_and(KeyBounds::is_all) => {
-                Ok(Some(name))
+                Some(name)
             }
-            Credential::Nothing | Credential::Certificate(_, None) => {
-                Err(AccessError::NoUser.to_status(RANGE))
-            }
-            _ => Ok(None),
-        }
-    }
-
-    /// The etcd keys that the client may use. The authorization layer has attached them to the request, but they are
-    /// determined again if users have changed since, as they may while a read waits for this replica to catch up.
-    ///
-    /// Fails if none are attached, which means that the method table lacks `keeps_bounds` for this method.
-    pub(crate) fn key_bounds<R>(&self, request: &Request<R>) -> Result<KeyBounds, Status> {
-        if !self.is_enforced() {
-            return Ok(KeyBounds::all());
-        }
-        let extensions = request.extensions();
-        let is_outdated = extensions
-            .get::<AuthGeneration>()
-            .is_some_and(|it| *it != self.generation());
-        match extensions.get::<KeyBounds>() {
-            Some(keys) if !is_outdated => Ok(keys.clone()),
-            None if !self.host.has_etcd_auth() => Err(permission_denied()),
-            _ => self
-                .current_bounds(request)
-                .map_err(|error| error.to_status(RANGE)),
-        }
-    }
-
-    fn current_bounds(&self, request: &impl Credentials) -> Result<KeyBounds, AccessError> {
-        Ok(self
-            .authorize_again(RANGE, request)?
-            .keys()
-            .unwrap_or_else(KeyBounds::all))
-    }
-
-    /// The etcd keys that the client of a long-running request may watch, as its permissions change.
-    pub(crate) fn watch_bounds<R>(
-        self: &Arc<Self>,
-        request: &Request<R>,
-    ) -> Result<WatchBounds, Status> {
-        let changes = Some(self.host.member()?.etcd().auth_changes());
-        let (gate, mut generation) = (self.clone(), self.generation());
-        let mut first = Some(self.key_bounds(request)?);
-        let (mut extensions, mut headers) = (Extensions::new(), HeaderMap::new());
-        if let Some(caller) = request.extensions().get::<Caller>() {
-            extensions.insert(caller.clone());
-        }
-        headers.extend(
-            request
-                .metadata()
-                .as_ref()
-                .get(header::AUTHORIZATION)
-                .map(|token| (header::AUTHORIZATION, token.clone())),
-        );
-        let refresh = Box::new(move || {
-            let (first, now) = (first.take(), gate.generation());
-            if std::mem::replace(&mut generation, now) == now {
-                return first;
-            }
-            Some(
-                gate.current_bounds(&(&extensions, &headers))
-                    .unwrap_or_else(|_| KeyBounds::none()),
-            )
-        });
-        Ok(WatchBounds { refresh, changes })
-    }
-
-    /// The client's name in the audit trail, in events and in `quorate keys`.
-    pub(crate) fn client_name(&self, request: &impl Credentials) -> String {
-        request.with_credentials(|extensions, headers| self.caller_name(extensions, headers))
-    }
-
-    /// Whether the client is an operator. Without roles, every client is, except at an open port.
-    pub(crate) fn is_operator(&self, request: &impl Credentials) -> bool {
-        let held = request.with_credentials(|extensions, headers| self.held(extensions, headers));
-        matches!(held, Some((Role::Operator, ..)))
+            _ => None,
+        })
     }
 }

@@ -1,20 +1,13 @@
 //! Authorization on the ports without TLS and roles. Their clients can do at most what Milvus's components do,
 //! also while roles are disabled. If etcd's authentication is enabled, the etcd port requires a user, too.
 
-use http::{Extensions, HeaderMap};
 use quorate_etcd::KeyBounds;
-use quorate_rpc::access::Allowed;
 use quorate_rpc::tls::OpenPort;
-use quorate_rpc::{Call, Role, call_origin};
+use quorate_rpc::{Call, Role};
 
 use crate::access::AccessError;
 
 const DATACOORD: &str = "/milvus.proto.data.DataCoord/";
-
-/// The open port at which a request arrived, here or at the replica that forwarded it.
-pub(crate) fn of_request(extensions: &Extensions, headers: &HeaderMap) -> Option<OpenPort> {
-    OpenPort::of_client(&call_origin::origin(extensions, headers)?.name)
-}
 
 /// Admits or rejects a request. The result has the same meaning as that of
 /// [`Access::authorize`](crate::access::Access::authorize).
@@ -22,13 +15,12 @@ pub(crate) fn authorize(
     port: OpenPort,
     path: &str,
     serves_milvus: bool,
-) -> Result<Option<KeyBounds>, AccessError> {
+) -> Result<KeyBounds, AccessError> {
     let call = Call::to(path);
     let allows = |role| call.open_to.admits(role);
     let problem = match port {
-        _ if call.open_to == Allowed::Everybody => return Ok(None),
         OpenPort::Etcd if Call::is_etcd_path(path) && allows(Role::Writer) => {
-            return Ok(call.keeps_bounds.then(KeyBounds::all));
+            return Ok(KeyBounds::all());
         }
         OpenPort::Etcd => {
             "the etcd port accepts only the etcd requests of a writer (quorate.etcd.insecure)"
@@ -39,7 +31,7 @@ pub(crate) fn authorize(
         OpenPort::DataCoord
             if path.starts_with(DATACOORD) && (allows(Role::Writer) || allows(Role::Node)) =>
         {
-            return Ok(None);
+            return Ok(KeyBounds::none());
         }
         OpenPort::DataCoord => {
             "the DataCoord port accepts only the requests of Milvus's components"
@@ -57,6 +49,8 @@ pub(crate) fn authorize(
 
 #[cfg(test)]
 mod tests {
+    use quorate_rpc::access::Allowed;
+
     use super::*;
 
     #[test]

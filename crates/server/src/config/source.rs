@@ -115,6 +115,7 @@ pub fn read<V: Into<OsString>>(
         problems.extend(loaded.read_key(Origin::Flag(flag), key, value).err());
     }
     loaded.apply_milvus_defaults();
+    loaded.config.apply_certs_dir();
     let timeouts = ["quorate.raft.electionMin", "quorate.raft.electionMax"];
     loaded.config.raft.follows_round_trip =
         !timeouts.iter().any(|key| loaded.given.contains_key(key));

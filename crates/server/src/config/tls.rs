@@ -3,8 +3,8 @@
 use std::path::Path;
 use std::time::Duration;
 
-use quorate_rpc::channel::ChannelOptions;
-use quorate_rpc::tls::{TlsCredentials, TlsError, TlsOptions};
+use quorate_rpc::channel::{ChannelOptions, is_wildcard};
+use quorate_rpc::tls::{Certificate, TlsCredentials, TlsError, TlsOptions};
 use quorate_rpc::{ServerTls, with_causes};
 
 use crate::ServerError;
@@ -14,6 +14,35 @@ impl Config {
     /// Whether replicas use TLS without verifying each other's certificates.
     pub(crate) fn has_unverified_peers(&self) -> bool {
         self.peer_unverified || self.peer_options.self_signed
+    }
+
+    /// Takes the TLS files that are not set from `quorate.tls.certsDir`.
+    pub(super) fn apply_certs_dir(&mut self) {
+        self.client_tls = self.client_tls.or_in(self.certs_dir.as_deref());
+        if !self.peer_insecure {
+            self.peer_tls = self.peer_tls.or_in(self.certs_dir.as_deref());
+        }
+    }
+
+    /// Warnings about certificates that are not valid for the advertised host, where that is verified.
+    pub(super) fn host_mismatches(&self) -> impl Iterator<Item = String> {
+        let client = ("client", &self.client_tls, self.client_addr());
+        let peer = ("peer", &self.peer_tls, self.peer_addr());
+        let ports = [
+            (!self.client_options.self_signed).then_some(client),
+            (!self.peer_common_names.is_empty()).then_some(peer),
+        ];
+        ports.into_iter().flatten().filter_map(|(port, files, address)| {
+            let host = address.rsplit_once(':')?.0.trim_matches(['[', ']']);
+            let own = Certificate::read(files.cert.as_ref().filter(|it| it.is_file())?).ok()?.into_iter().next()?;
+            (!own.is_for_host(host) && !is_wildcard(&address)).then(|| {
+                format!(
+                    "{} is not valid for {host}, so connections to {address} fail; use this host's certificate, or \
+                     correct quorate.advertise.{port}",
+                    own.file.display()
+                )
+            })
+        })
     }
 
     /// Rejects TLS options that would not have the effect that they promise.
@@ -119,8 +148,8 @@ impl PortSecurity {
             (None, None)
         } else if peer.cert.is_none() || (peer.ca.is_none() && !config.has_unverified_peers()) {
             return Err(ServerError::Security(
-                "replicas require TLS: set quorate.peer.tls.cert, quorate.peer.tls.key and \
-                 quorate.peer.tls.ca; `quorate certs` generates the files. On a trusted network, \
+                "replicas require TLS: set quorate.tls.certsDir, or quorate.peer.tls.cert, key \
+                 and ca; `quorate certs` generates the files. On a trusted network, \
                  set quorate.peer.insecure: true instead"
                     .to_owned(),
             ));
@@ -177,6 +206,16 @@ impl PortSecurity {
         let ports = [&self.peer_port, &self.client_port];
         let ports = ports.into_iter().flatten();
         ports.map(|port| port.credentials().clone()).collect()
+    }
+
+    /// The key IDs of the certificates that this replica presents, and of their CAs.
+    pub(crate) fn key_ids(&self) -> Vec<String> {
+        let ports = self.credentials();
+        ports
+            .iter()
+            .flat_map(TlsCredentials::certificates)
+            .map(|it| it.key_id)
+            .collect()
     }
 
     /// Warnings about current and upcoming problems with the certificates.

@@ -16,7 +16,7 @@ use tokio::time::sleep;
 use tonic::{Request, Response, Status};
 
 use super::{EtcdServices, GrpcResult};
-use crate::metrics;
+use crate::access::Credentials;
 
 /// How long the response to a wrong password is delayed. This limits the load from repeated attempts. The delay is
 /// short because some clients try every endpoint within one dial timeout of 2 s.
@@ -109,7 +109,7 @@ impl EtcdServices {
         &self,
         request: Request<api::AuthenticateRequest>,
     ) -> Result<api::AuthenticateResponse, Status> {
-        let has_roles = self.has_roles(&request);
+        let (has_roles, presented) = (self.has_roles(&request), request.presented());
         let client = request
             .extensions()
             .get::<Caller>()
@@ -144,9 +144,20 @@ impl EtcdServices {
             Err(EtcdError::Refused(EtcdRefusal::AuthNotEnabled)) => EtcdRefusal::AuthFailed.into(),
             Err(error) => error,
         };
-        metrics::CLIENTS_REJECTED.with(["unknown"]).increment(1);
+        let error = error.to_grpc();
+        // Any other name may be a password that was typed into the wrong field.
+        let reason = match self.host.member()?.etcd().auth().user(&name) {
+            Some(_) => format!("user {name}: {}", error.message()),
+            None => error.message().to_owned(),
+        };
+        self.gate.note_rejection(
+            "/etcdserverpb.Auth/Authenticate",
+            &presented,
+            error.code(),
+            &reason,
+        );
         sleep(WRONG_PASSWORD_DELAY).await;
-        Err(error.to_grpc())
+        Err(error)
     }
 
     async fn read_status(
@@ -154,7 +165,6 @@ impl EtcdServices {
         request: Request<api::AuthStatusRequest>,
     ) -> Result<api::AuthStatusResponse, Status> {
         let auth = self.current_auth().await?;
-        self.gate.key_bounds(&request)?;
         if self.gate.restricted_user(&request)?.is_some() {
             return Err(permission_denied());
         }

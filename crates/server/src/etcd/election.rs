@@ -24,6 +24,7 @@ use super::candidacy::Candidacy;
 use super::kv::watch_share;
 use super::lock::{LockServices, without_code};
 use super::response_header;
+use crate::access::admission::Admission;
 use crate::replica::host::Host;
 
 /// etcd's error message for a key that is not the elected leader's.
@@ -105,7 +106,7 @@ impl Election for LockServices {
 
     async fn observe(&self, request: Request<LeaderRequest>) -> GrpcResult<Self::ObserveStream> {
         self.services.check_keys(&request)?;
-        let bounds = self.services.gate.watch_bounds(&request)?;
+        let bounds = Admission::of(&request)?.watch_bounds();
         let share = watch_share(&request);
         let client = self.services.gate.client_name(&request);
         let name = request.into_inner().name;

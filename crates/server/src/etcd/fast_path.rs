@@ -14,7 +14,7 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
-use http::{Extensions, HeaderMap, HeaderName, Method};
+use http::{HeaderMap, HeaderName, Method};
 use quorate_etcd::KeyBounds;
 use quorate_rpc::budget::header_bytes;
 use quorate_rpc::etcd::{ErrorMapper, is_no_leader};
@@ -31,7 +31,7 @@ use super::EtcdServices;
 use super::token_header::move_token;
 use crate::access::Credentials;
 use crate::access::browser::is_browser;
-use crate::access::gate::AuthGeneration;
+use crate::access::gate::Generation;
 use crate::metrics::requests::RequestTimer;
 use request::KvRequest;
 
@@ -82,9 +82,9 @@ pub(crate) struct EtcdFastPath {
 /// A decoded and authorized request.
 struct Accepted {
     request: KvRequest,
-    /// The keys that the client may use, if roles are enabled.
+    /// The keys that the client may use, unless the cluster is open to all.
     keys: Option<KeyBounds>,
-    generation: AuthGeneration,
+    generation: Generation,
 }
 
 /// An accepted request from a client's own connection.
@@ -136,7 +136,10 @@ impl EtcdFastPath {
         }
         let request = KvRequest::read(path, body)?;
         let generation = self.services.gate.generation();
-        let keys = self.services.gate.authorize(path, sender).ok()?.keys();
+        let keys = match self.services.gate.is_open() {
+            true => None,
+            false => Some(self.services.gate.authorize(path, sender).ok()?),
+        };
         Some(Accepted {
             request,
             keys,
@@ -203,13 +206,16 @@ impl EtcdFastPath {
     }
 
     async fn write(&self, Queued { accepted, exchange }: Queued) {
+        if accepted.generation != self.services.gate.generation() {
+            return exchange.take_regular_path();
+        }
         let (caller, http) = (&*exchange.caller, &exchange.http.request);
         let result = match self.services.host.leader() {
             LeaderLocation::Here if self.services.has_large_response(&accepted.request) => {
                 return exchange.take_regular_path();
             }
             LeaderLocation::Here => {
-                let sender = Direct(caller, http.headers());
+                let sender = (caller, http.headers());
                 let write = self.services.sample_fast_write(&accepted.request, &sender);
                 let result = self.services.execute(accepted.request, accepted.keys).await;
                 self.services.counted(write, result)
@@ -229,6 +235,10 @@ impl EtcdFastPath {
 
     fn respond(&self, exchange: Exchange, result: Result<Bytes, Status>, only_reads: bool) {
         let result = match result {
+            // It had no effect, and the regular path records the rejection.
+            Err(error) if error.code() == Code::PermissionDenied => {
+                return exchange.take_regular_path();
+            }
             Ok(message) => exchange.share.count_answer(message, only_reads),
             Err(error) => Err(self
                 .errors
@@ -258,7 +268,7 @@ impl Connection {
             return None;
         }
         move_token(http.headers_mut());
-        let (path, sender) = (http.uri().path(), Direct(&self.caller, http.headers()));
+        let (path, sender) = (http.uri().path(), (&*self.caller, http.headers()));
         let accepted = self.path.accept(path, http.body(), &sender)?;
         let bytes = header_bytes(http.headers()) + http.body().len();
         let share = self.path.budget.share(Some(&self.caller), bytes)?;
@@ -312,24 +322,6 @@ impl RelayFastPath for EtcdFastPath {
             self.services.counted(write, result)
         };
         Some(serving.boxed())
-    }
-}
-
-/// The credentials of a request on a client's own connection.
-struct Direct<'a>(&'a Caller, &'a HeaderMap);
-
-impl Credentials for Direct<'_> {
-    fn with_credentials<T>(&self, check: impl FnOnce(&Extensions, &HeaderMap) -> T) -> T {
-        let mut extensions = Extensions::new();
-        extensions.insert(self.0.clone());
-        check(&extensions, self.1)
-    }
-}
-
-impl Credentials for RelayedRequest<'_> {
-    fn with_credentials<T>(&self, check: impl FnOnce(&Extensions, &HeaderMap) -> T) -> T {
-        let (extensions, headers) = self.origin();
-        check(&extensions, &headers)
     }
 }
 

@@ -7,7 +7,7 @@ use prost::Message;
 use quorate_admin::trail_text;
 use quorate_etcd::api::request_op::Request as Operation;
 use quorate_etcd::api::{self, ResponseHeader};
-use quorate_etcd::{KeyBounds, NamesKeys, ReturnsKeys};
+use quorate_etcd::{NamesKeys, ReturnsKeys};
 use quorate_etcd_server::{
     EtcdResult, LeaseHolder, SampledWrite, WatchAnswers, WatchBounds, first_written,
 };
@@ -20,6 +20,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 use super::response_header;
 use super::{EtcdServices, GrpcResult};
+use crate::access::admission::Admission;
 use crate::replica::leader_requests::RenewLease;
 
 /// Maximum number of concurrent renewals on one keep-alive stream. Responses are sent in request order.
@@ -123,11 +124,19 @@ impl EtcdServices {
     async fn keep_alive(
         &self,
         request: Result<api::LeaseKeepAliveRequest, Status>,
-        bounds: &KeyBounds,
+        admission: &Admission,
         client: LeaseHolder,
     ) -> Result<api::LeaseKeepAliveResponse, Status> {
         let request = request?;
-        self.check_within(bounds, &request)?;
+        if self
+            .check_within(&admission.check_running()?, &request)
+            .is_err()
+        {
+            // The permission may be so new that it has not been applied here yet.
+            self.host.member()?.catch_up().await?;
+            self.check_within(&admission.check_running()?, &request)
+                .inspect_err(|_| admission.note_denied())?;
+        }
         let id = request.id;
         // The header is read first, so that its revision is not later than the renewal.
         let header = Some(self.header()?);
@@ -280,7 +289,7 @@ impl Watch for EtcdServices {
         &self,
         request: Request<Streaming<api::WatchRequest>>,
     ) -> GrpcResult<Self::WatchStream> {
-        let bounds = self.gate.watch_bounds(&request)?;
+        let bounds = Admission::of(&request)?.watch_bounds();
         let share = watch_share(&request);
         let client = self.gate.client_name(&request);
         let responses = self.open_watch(request.into_inner(), bounds, share, client)?;
@@ -322,7 +331,7 @@ impl Lease for EtcdServices {
         request: Request<Streaming<api::LeaseKeepAliveRequest>>,
     ) -> GrpcResult<Self::LeaseKeepAliveStream> {
         let services = self.clone();
-        let bounds = self.gate.key_bounds(&request)?;
+        let admission = Admission::of(&request)?.clone();
         let direct = request
             .extensions()
             .get::<Caller>()
@@ -332,8 +341,9 @@ impl Lease for EtcdServices {
             direct_ip: direct.and_then(|caller| Some(caller.address?.ip().to_canonical())),
         };
         let responses = request.into_inner().map(move |request| {
-            let (services, bounds, client) = (services.clone(), bounds.clone(), client.clone());
-            async move { services.keep_alive(request, &bounds, client).await }
+            let (services, admission, client) =
+                (services.clone(), admission.clone(), client.clone());
+            async move { services.keep_alive(request, &admission, client).await }
         });
         Ok(Response::new(responses.buffered(IN_FLIGHT_MAX).boxed()))
     }
@@ -347,10 +357,23 @@ impl Lease for EtcdServices {
 
     async fn lease_leases(
         &self,
-        _: Request<api::LeaseLeasesRequest>,
+        request: Request<api::LeaseLeasesRequest>,
     ) -> GrpcResult<api::LeaseLeasesResponse> {
         let leases = self.host.member()?.etcd().lease_leases().await;
-        self.with_header(leases)
+        let (response, bounds) = (self.with_header(leases)?, self.gate.key_bounds(&request)?);
+        if bounds.is_strict() {
+            for lease in &response.get_ref().leases {
+                self.check_within(
+                    &bounds,
+                    &api::LeaseTimeToLiveRequest {
+                        id: lease.id,
+                        keys: true,
+                    },
+                )?;
+                tokio::task::consume_budget().await;
+            }
+        }
+        Ok(response)
     }
 }
 

@@ -19,6 +19,7 @@ use super::CLUSTER_VERSION;
 use super::kv::unsupported;
 use super::response_header;
 use super::{EtcdServices, GrpcResult};
+use crate::access::audit::AuditTrail;
 use crate::config::etcd::VERSION;
 use crate::monitor;
 use crate::monitor::status::health;
@@ -26,8 +27,6 @@ use crate::replica::leader_requests::SetNoSpace;
 
 /// How long a request for alarms waits for this replica to catch up.
 const ALARM_CATCH_UP: Duration = Duration::from_secs(1);
-
-const SNAPSHOT: &str = "/etcdserverpb.Maintenance/Snapshot";
 
 fn no_space(member_id: u64) -> api::AlarmMember {
     api::AlarmMember {
@@ -208,10 +207,6 @@ impl Maintenance for EtcdServices {
         request: Request<api::SnapshotRequest>,
     ) -> GrpcResult<Self::SnapshotStream> {
         self.host.member()?.catch_up().await?;
-        // Authentication may have been enabled in the entries that were just applied.
-        self.gate
-            .authorize_again(SNAPSHOT, &request)
-            .map_err(|error| error.to_status(SNAPSHOT))?;
         let services = self.clone();
         let replica = self.host.member()?;
         if !replica.etcd().auth().record().users.is_empty() && !self.gate.is_operator(&request) {
@@ -226,7 +221,12 @@ impl Maintenance for EtcdServices {
             version: CLUSTER_VERSION.to_owned(),
             ..part
         });
-        Ok(Response::new(snapshot.boxed()))
+        let trail = AuditTrail {
+            host: self.host.clone(),
+            gate: self.gate.clone(),
+        };
+        let recorded = trail.record_download(&request, "Snapshot").await?;
+        Ok(Response::new(recorded.end_with(snapshot.boxed())))
     }
 
     async fn move_leader(

@@ -5,7 +5,6 @@ use quorate_etcd_server::permission_denied;
 use tonic::{Request, Status};
 
 use super::EtcdServices;
-use crate::metrics;
 
 impl EtcdServices {
     /// Rejects a request that names keys outside the client's key bounds.
@@ -30,10 +29,6 @@ impl EtcdServices {
                 is_within &= keeps.map_err(|error| error.to_grpc())?;
             }
         }
-        if is_within {
-            return Ok(());
-        }
-        metrics::CLIENTS_REJECTED.with(["role"]).increment(1);
-        Err(permission_denied())
+        is_within.then_some(()).ok_or_else(permission_denied)
     }
 }

@@ -5,7 +5,6 @@
 
 use std::sync::Arc;
 
-use quorate_etcd::KeyBounds;
 use quorate_etcd::api::{LeaseGrantRequest, LeaseRevokeRequest, TxnRequest, TxnResponse};
 use quorate_rpc::forward::Forward;
 use quorate_rpc::headers::AUTHORIZATION;
@@ -21,7 +20,7 @@ use tonic::{Request, Status};
 use tower::Layer;
 
 use super::EtcdServices;
-use crate::access::gate::AuthGeneration;
+use crate::access::admission::Admission;
 use crate::replica::host::Host;
 use crate::replica::leader_requests::retryable_status;
 
@@ -38,9 +37,8 @@ pub(crate) struct CallerChanges {
     all: StoreChanges,
     caller: Option<Caller>,
     token: Option<MetadataValue<Ascii>>,
-    /// Needed when this replica leads, because the request then skips the layer that attaches the key bounds.
-    bounds: Option<KeyBounds>,
-    generation: Option<AuthGeneration>,
+    /// Needed when this replica leads, because the request then skips the authorization layer.
+    admission: Option<Arc<Admission>>,
 }
 
 impl StoreChanges {
@@ -67,8 +65,7 @@ impl StoreChanges {
             }),
             // The etcd port has already moved the `token` header to `authorization`.
             token: request.metadata().get(AUTHORIZATION).cloned(),
-            bounds: request.extensions().get::<KeyBounds>().cloned(),
-            generation: request.extensions().get().copied(),
+            admission: request.extensions().get().cloned(),
         }
     }
 }
@@ -91,11 +88,8 @@ impl CallerChanges {
         if let Some(caller) = &self.caller {
             request.extensions_mut().insert(caller.clone());
         }
-        if let Some(bounds) = &self.bounds {
-            request.extensions_mut().insert(bounds.clone());
-        }
-        if let Some(generation) = self.generation {
-            request.extensions_mut().insert(generation);
+        if let Some(admission) = &self.admission {
+            request.extensions_mut().insert(admission.clone());
         }
         if let Some(token) = &self.token {
             request.metadata_mut().insert(AUTHORIZATION, token.clone());

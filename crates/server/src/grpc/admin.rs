@@ -8,7 +8,8 @@ use quorate_rpc::{Call, Role};
 use tonic::{Request, Response, Status};
 
 use super::{GrpcResult, Services, any_request, consistency_of, grpc_response, service};
-use crate::access::audit::{AuditTrail, Executor};
+use crate::access::audit::AuditTrail;
+use crate::access::revocation;
 use crate::membership::{bootstrap, moves};
 use crate::monitor::status::status;
 use crate::monitor::{replica_list, running_out, scrape};
@@ -51,7 +52,6 @@ service! {
         admin.mark_check(admin::MarkCheckRequest) -> admin::MarkCheckResponse;
         admin.get_check(admin::GetCheckRequest) -> admin::GetCheckResponse;
         coordinator.move_milvus(admin::MoveMilvusRequest) -> admin::MoveMilvusResponse;
-        admin.revoke_token(admin::RevokeTokenRequest) -> admin::RevokeTokenResponse;
         admin.list_tokens(admin::ListTokensRequest, consistency) -> admin::ListTokensResponse;
         admin.list_audit(admin::ListAuditRequest, consistency) -> admin::ListAuditResponse;
     }
@@ -153,18 +153,17 @@ service! {
         &self,
         request: Request<admin::SaveSnapshotRequest>,
     ) -> GrpcResult<Self::SaveSnapshotStream> {
-        let who = self.gate.client_name(&request);
         // The snapshot is taken before its audit record is written, but is sent only afterwards.
         let replica = self.host.member()?;
         // Without a leader, a stale snapshot is still worth saving.
         let caught_up = tokio::time::timeout(SNAPSHOT_CATCH_UP, replica.catch_up()).await;
         let saved = replica
             .backup()
-            .save_snapshot(request.into_inner(), matches!(caught_up, Ok(Ok(()))));
+            .save_snapshot(*request.get_ref(), matches!(caught_up, Ok(Ok(()))));
         let frames = saved.await.map_err(|error| error.to_grpc())?;
         let (host, gate) = (self.host.clone(), self.gate.clone());
         let trail = AuditTrail { host, gate };
-        let recorded = trail.record(Executor::Receiver, &who, "SaveSnapshot").await?;
+        let recorded = trail.record_download(&request, "SaveSnapshot").await?;
         Ok(Response::new(recorded.end_with(frames)))
     }
 
@@ -196,6 +195,36 @@ service! {
         let replica = self.host.member()?;
         let result = replica.admin().create_token(&who, request.into_inner()).await;
         grpc_response(result)
+    }
+
+    async fn revoke_token(
+        &self,
+        request: Request<admin::RevokeTokenRequest>,
+    ) -> GrpcResult<admin::RevokeTokenResponse> {
+        let replica = self.host.member()?;
+        let mut response = grpc_response(replica.admin().revoke_token(request.into_inner()).await)?;
+        response.get_mut().confirmation = Some(revocation::confirm(replica).await);
+        Ok(response)
+    }
+
+    async fn revoke_certificate(
+        &self,
+        request: Request<admin::RevokeCertificateRequest>,
+    ) -> GrpcResult<admin::RevokeCertificateResponse> {
+        let (replica, certificate) = (self.host.member()?, request.into_inner().certificate.unwrap_or_default());
+        revocation::check_unused(&self.host, &certificate.key_id).await?;
+        grpc_response(replica.admin().revoke_certificate(certificate).await)?;
+        let confirmation = Some(revocation::confirm(replica).await);
+        Ok(Response::new(admin::RevokeCertificateResponse { confirmation }))
+    }
+
+    async fn get_certificate_rules(
+        &self,
+        request: Request<admin::GetCertificateRulesRequest>,
+    ) -> GrpcResult<admin::GetCertificateRulesResponse> {
+        let revoked = self.host.member()?.admin().revoked_certificates(consistency_of(&request)).await;
+        let roles = self.host.config().access.certificates.to_string();
+        grpc_response(revoked.map(|revoked| admin::GetCertificateRulesResponse { roles, revoked }))
     }
 
     async fn list_events(

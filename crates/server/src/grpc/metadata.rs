@@ -11,6 +11,7 @@ use quorate_rpc::proto::quorate::oracle::{self, oracle_server::Oracle};
 use tonic::{Request, Status};
 
 use super::{GrpcResult, Services, any_request, grpc_response, service};
+use crate::access::revocation;
 use crate::config::normalize_properties;
 
 service! {
@@ -58,9 +59,19 @@ service! {
 
 service! {
     impl Nodes, any_request, grpc_response {
-        coordinator.register(node::RegisterRequest) -> node::RegisterResponse;
-        coordinator.heartbeat(node::HeartbeatRequest) -> node::HeartbeatResponse;
         coordinator.get_coverage(node::GetCoverageRequest, consistency) -> node::GetCoverageResponse;
+    }
+
+    async fn register(&self, request: Request<node::RegisterRequest>) -> GrpcResult<node::RegisterResponse> {
+        let mut response = grpc_response(self.host.member()?.coordinator().register(request.into_inner()).await)?;
+        response.get_mut().certificate_limits = revocation::limits(&self.host);
+        Ok(response)
+    }
+
+    async fn heartbeat(&self, request: Request<node::HeartbeatRequest>) -> GrpcResult<node::HeartbeatResponse> {
+        let mut response = grpc_response(self.host.member()?.coordinator().heartbeat(request.into_inner()).await)?;
+        response.get_mut().certificate_limits = revocation::limits(&self.host);
+        Ok(response)
     }
 }
 

@@ -189,8 +189,8 @@ async fn probe_members(
     for (_, member) in members.iter().enumerate().filter(|(at, _)| *at != own) {
         let hello = loop {
             let request = HelloRequest {
-                route: None,
                 forms_cluster: first_attempt,
+                ..Default::default()
             };
             match peer::hello_with(request, &member.peer_address, host.options(), RPC_TIMEOUT).await
             {

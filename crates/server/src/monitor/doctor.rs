@@ -1,5 +1,6 @@
 //! The findings of `quorate doctor` about the cluster itself.
 
+mod access;
 mod backup;
 mod cause;
 pub(crate) mod milvus;
@@ -218,6 +219,7 @@ pub(crate) async fn examine_risks(
         Ok(found) => response.findings = found,
         Err(error) => add_failure(&mut response, "elections and outages", error),
     }
+    access::examine(&monitor.host, replica, &mut response);
     if !replica.node().is_leading() {
         add_failure(
             &mut response,

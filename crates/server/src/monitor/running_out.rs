@@ -159,6 +159,7 @@ mod tests {
                 file: "host1.pem".into(),
                 name: "host1".to_owned(),
                 expires: expires_day * day,
+                ..Default::default()
             };
             let told = certificate(&ending, 2, 20_000 * day.unsigned_abs() * 1000);
             told.map(|it| (it.days_left, it.text))

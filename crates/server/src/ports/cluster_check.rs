@@ -1,4 +1,5 @@
-//! Rejects requests on the client ports that may be meant for another cluster, before they have any effect.
+//! Rejects requests on the client ports that may be meant for another cluster, before they have any effect. Also
+//! keeps their senders from acting as replicas.
 
 use std::sync::Arc;
 
@@ -10,6 +11,7 @@ use quorate_rpc::forward::is_forwarded;
 use quorate_rpc::headers;
 use quorate_rpc::middleware::{Handling, HttpService, Middleware, defer, pass, respond};
 use quorate_rpc::status::{Code, not_applied, to_grpc};
+use quorate_rpc::tls::Caller;
 use tonic::body::Body;
 
 use crate::replica::Replica;
@@ -37,6 +39,21 @@ fn rejection(replica: &Replica, request: &Request<Body>) -> Option<String> {
         .then(|| format!("cluster {own} accepts forwarded requests only on its peer ports"))
 }
 
+/// Ignores that the sender has a replica's certificate. Only the peer port has all rules for those.
+pub(super) fn as_client(mut request: Request<Body>) -> Request<Body> {
+    if let Some(caller) = request.extensions_mut().get_mut::<Caller>() {
+        caller.is_peer &= planted("peers-on-any-port");
+    }
+    request
+}
+
+/// Whether the request may come from a member that still forwards to client ports, during a rolling upgrade.
+fn is_from_earlier_member(replica: &Replica, request: &Request<Body>) -> bool {
+    is_forwarded(request)
+        && replica.has_joined()
+        && replica.node().state().feature_level() < PEER_FORWARDING
+}
+
 fn with_cluster(mut response: Response<Body>, replica: &Replica) -> Response<Body> {
     if let Ok(id) = HeaderValue::try_from(&replica.identity().cluster_id) {
         response.headers_mut().insert(headers::CLUSTER, id);
@@ -48,6 +65,10 @@ quorate_rpc::impl_layer!(ClusterCheckLayer);
 
 impl Middleware for ClusterCheckLayer {
     fn call<S: HttpService>(&self, inner: &mut S, request: Request<Body>) -> Handling<S> {
+        let request = match self.0.replica() {
+            Some(replica) if is_from_earlier_member(replica, &request) => request,
+            _ => as_client(request),
+        };
         let Some(replica) = self.0.replica().filter(|_| !planted("cluster-unchecked")) else {
             return pass(inner, request);
         };

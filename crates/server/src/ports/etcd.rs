@@ -30,6 +30,7 @@ use tonic::service::Routes;
 use tower::ServiceBuilder;
 use tower::util::{MapRequestLayer, MapResponseLayer};
 
+use super::cluster_check::as_client;
 use super::context::{ClientService, ERROR_MAPPER, PortContext};
 use super::fallback;
 use super::sidecar::SidecarPort;
@@ -52,7 +53,7 @@ const REQUESTS_MAX: u32 = 2 * STREAMS_MAX;
 const WATCH_BYTES_MAX: usize = (1 << 31) - 1;
 
 /// Maximum size of an Auth request. It is small because unauthenticated clients can send one.
-const AUTH_BYTES_MAX: usize = 16 << 10;
+pub(crate) const AUTH_BYTES_MAX: usize = 16 << 10;
 
 /// Adds all etcd services to a port's routes.
 pub(super) fn with_services(routes: Routes, context: &PortContext) -> Routes {
@@ -149,6 +150,7 @@ pub(super) async fn serve(
     settings.calls_max = limit.unwrap_or(REQUESTS_MAX);
     settings.given_up_max = REQUESTS_MAX;
     let service = ServiceBuilder::new()
+        .layer(MapRequestLayer::new(as_client))
         .layer(MapResponseLayer::new(in_gateway_form))
         .layer(MetricsLayer(monitor.requests.clone()))
         .layer(OverloadLayer(ERROR_MAPPER))

@@ -311,6 +311,13 @@ impl Peer for PeerService {
     ) -> Result<Response<HelloResponse>, Status> {
         let (mut successor_at, mut caller) = (None, None);
         if let Some(route) = &request.get_ref().route {
+            let is_addressed = self
+                .host
+                .replica()
+                .is_none_or(|own| check_route(Some(route), own).is_ok());
+            if is_addressed && request.get_ref().has_authentication {
+                self.host.note_peer_auth();
+            }
             match self.addressee(Some(route)) {
                 Ok(replica) => caller = replica.links().peer(MemberId(route.from)),
                 Err(error) => successor_at = Some(self.successor_at(route).await.ok_or(error)?),
@@ -319,6 +326,9 @@ impl Peer for PeerService {
         let identity = self.host.identity();
         let formed = self.host.is_formed();
         let backup_obstacle = match request.get_ref().forms_cluster && !formed {
+            true if self.host.peers_have_auth() => {
+                return Err(Status::failed_precondition(Host::CLAIMED));
+            }
             true => existing_backup::obstacle(self.host.config()).await,
             false => None,
         };
@@ -500,6 +510,7 @@ impl Peer for PeerService {
             backup_target: replica.backup().settings().store.redacted_url(),
             disturbances: Some(self.monitor.disturbances.report(replica)),
             status: Some(status(&self.host)),
+            certificate_keys: self.host.security().key_ids(),
             acknowledged_term,
             acknowledged_index,
             stalled: consensus.leading_term().is_some() && replica.is_stalled(),

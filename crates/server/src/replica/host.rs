@@ -14,6 +14,7 @@ use quorate_rpc::proto::quorate::peer::JoinRequest;
 use quorate_rpc::status;
 use quorate_runtime::Opaque;
 use tokio::sync::{Mutex, SetOnce};
+use tokio::time::Instant;
 use tonic::Status;
 
 use super::{Replica, etcd_guard, markers, removed_files};
@@ -22,6 +23,9 @@ use crate::config::tls::PortSecurity;
 use crate::config::{Config, Running};
 use crate::process::open_files::FileBudget;
 use crate::process::threads::Handles;
+
+/// How long a process without a replica remembers that a cluster has addressed it.
+const CLAIM_LIFETIME: Duration = Duration::from_secs(15);
 
 /// This process: its identity, its settings and, once it belongs to a cluster, its replica.
 pub struct Host {
@@ -37,6 +41,8 @@ pub struct Host {
     joining: Mutex<()>,
     alarms: Arc<Alarms>,
     readiness: Readiness,
+    /// When a peer last said that authentication is enabled.
+    peers_had_auth: parking_lot::Mutex<Option<Instant>>,
 }
 
 /// The conditions of readiness that do not depend on Raft.
@@ -52,6 +58,10 @@ struct Readiness {
 }
 
 impl Host {
+    /// Why no cluster is formed with a process whose [peers have authentication](Self::peers_have_auth).
+    pub(crate) const CLAIMED: &str = "a cluster with authentication has a member at this address; replace it with \
+        `quorate member apply`. To form a new cluster instead, stop the other members and restart this replica";
+
     /// Opens the data directory.
     pub(crate) fn open(
         config: Config,
@@ -80,7 +90,7 @@ impl Host {
             files,
             replica: SetOnce::new(),
             joining: Mutex::new(()),
-
+            peers_had_auth: parking_lot::Mutex::default(),
             alarms: Arc::default(),
             readiness: Readiness {
                 is_stopping: AtomicBool::new(false),
@@ -126,6 +136,9 @@ impl Host {
         if let Some(problem) = replica.address_mismatch(&self.config) {
             tracing::warn!("{problem}");
         }
+        self.peers_had_auth
+            .lock()
+            .take_if(|at| at.elapsed() >= CLAIM_LIFETIME);
         // The lock guarantees that the replica is not set yet.
         let _ = self.replica.set(Arc::new(replica));
         // The settings may have been reloaded before the replica existed.
@@ -185,6 +198,18 @@ impl Host {
     pub(crate) fn has_etcd_auth(&self) -> bool {
         self.replica()
             .is_some_and(|replica| replica.etcd().auth().is_enabled())
+    }
+
+    /// Records that a cluster with etcd's authentication has addressed this process as its member.
+    pub(crate) fn note_peer_auth(&self) {
+        *self.peers_had_auth.lock() = Some(Instant::now());
+    }
+
+    /// Whether that has happened to this replica, or recently to a process without one.
+    pub(crate) fn peers_have_auth(&self) -> bool {
+        self.peers_had_auth
+            .lock()
+            .is_some_and(|at| self.replica.initialized() || at.elapsed() < CLAIM_LIFETIME)
     }
 
     pub(crate) fn data_dir(&self) -> &DataDir {

@@ -45,11 +45,10 @@ fn failure(address: &str, status: &Status) -> ChangeError {
 impl Peers for GrpcPeers {
     async fn hello(&self, address: &str) -> Result<Probe> {
         let ask = |route| {
-            let forms_cluster = false;
             peer::hello_with(
                 HelloRequest {
                     route,
-                    forms_cluster,
+                    ..Default::default()
                 },
                 address,
                 &self.options,

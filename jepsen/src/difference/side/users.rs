@@ -166,12 +166,21 @@ impl Side {
             Access::Read(key, range_end) => vec![read(key, range_end)],
             Access::Write(key, range_end) => vec![write(key, range_end)],
             Access::Lease(id) => {
-                let request = api::LeaseTimeToLiveRequest { id, keys: true };
-                let lease: api::LeaseTimeToLiveResponse =
-                    self.must("Lease/LeaseTimeToLive", &request).await?;
-                let keys = lease.keys.into_iter();
+                let keys = self.lease_keys(id).await?.into_iter();
                 keys.map(|key| write(key, Default::default())).collect()
             }
+            Access::AllLeases => {
+                let all: api::LeaseLeasesResponse = self
+                    .must("Lease/LeaseLeases", &api::LeaseLeasesRequest {})
+                    .await?;
+                let mut reads = Vec::new();
+                for lease in all.leases {
+                    let keys = self.lease_keys(lease.id).await?.into_iter();
+                    reads.extend(keys.map(|key| read(key, Default::default())));
+                }
+                reads
+            }
+            Access::Root => Vec::new(),
         };
         // Both branches are checked, but without comparisons this one is not executed.
         let operations = operations.into_iter().map(Some);
@@ -181,8 +190,11 @@ impl Side {
                 .collect(),
             ..Default::default()
         };
-        let txn = Step::call("KV/Txn", &txn);
-        match self.ask_with(token, 0, txn.method, txn.request).await {
+        let probe = match access {
+            Access::Root => Step::call("Auth/UserList", &api::AuthUserListRequest {}),
+            _ => Step::call("KV/Txn", &txn),
+        };
+        match self.ask_with(token, 0, probe.method, probe.request).await {
             Ok(_) => Ok(None),
             Err(status) if status.code() == Code::PermissionDenied => {
                 Ok((*access != Access::User).then_some(status))
@@ -190,6 +202,13 @@ impl Side {
             Err(status) if is_denial(status.message()) => Ok(Some(status)),
             Err(status) => Err(status).with_context(|| format!("{}: {access:?}", self.name)),
         }
+    }
+
+    async fn lease_keys(&self, id: i64) -> Result<Vec<bytes::Bytes>> {
+        let request = api::LeaseTimeToLiveRequest { id, keys: true };
+        let lease: api::LeaseTimeToLiveResponse =
+            self.must("Lease/LeaseTimeToLive", &request).await?;
+        Ok(lease.keys)
     }
 
     async fn grant_role(&self, user: &str, role: &str) -> Result<()> {

@@ -24,9 +24,8 @@ use crate::etcd_user::{User, is_denied, range_of, start, told};
 use crate::milvus_mode::ROOT_PATH;
 
 /// The methods that need no credentials. Listed here, so that a mistake in the method table fails the test.
-const PUBLIC: [&str; 9] = [
+const PUBLIC: [&str; 8] = [
     "/etcdserverpb.Auth/Authenticate",
-    "/etcdserverpb.Cluster/MemberList",
     "/etcdserverpb.Maintenance/Status",
     "/grpc.health.v1.Health/Check",
     "/grpc.health.v1.Health/List",

@@ -26,6 +26,7 @@ fn create(id: i64, name: &str, until_ms: u64) -> Command {
 
 fn record(what: &str) -> Command {
     Command::RecordAction(pb::RecordAction {
+        by_program: false,
         who: "ops".into(),
         what: what.into(),
     })
@@ -145,8 +146,27 @@ fn the_trail_forgets_its_oldest_entries_with_their_ends() {
     assert_eq!(rows(&store), ACTIONS_MAX + 1);
     store.done(record("drop"));
     assert_eq!(rows(&store), ACTIONS_MAX);
-    assert_eq!(store.state.actions(), 1..ACTIONS_MAX + 1);
+    assert_eq!(store.state.actions(), Vec::from_iter(1..=ACTIONS_MAX));
     assert_eq!(store.run(end(0)), CommandOutcome::already());
     assert_eq!(store.refused(end(ACTIONS_MAX + 1)), RejectReason::Invalid);
     assert_eq!(rows(&store), ACTIONS_MAX);
+}
+
+#[test]
+fn other_roles_evict_no_record_or_event_of_an_operator() {
+    let mut store = Store::new();
+    store.run(Command::RaiseFeatureLevel(pb::RaiseFeatureLevel {
+        level: crate::feature::SPLIT_AUDIT,
+        epoch_id: 0,
+    }));
+    store.done(record("drop"));
+    let events = store.state.next_event();
+    for _ in 0..ACTIONS_MAX + 2 {
+        store.done(Command::RecordAction(pb::RecordAction {
+            by_program: true,
+            ..Default::default()
+        }));
+    }
+    assert_eq!(store.state.actions()[..2], [0, 3]);
+    assert_eq!(store.state.next_event(), events);
 }

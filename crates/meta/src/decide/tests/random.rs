@@ -284,6 +284,7 @@ fn access_command() -> impl Strategy<Value = Command> {
         ),
         (1i64..5).prop_map(|id| Command::RevokeAccessToken(pb::RevokeAccessToken { id })),
         "[ab]".prop_map(|who| Command::RecordAction(pb::RecordAction {
+            by_program: who == "b",
             who,
             what: "drop".into()
         })),

@@ -115,6 +115,7 @@ fn normalized(auth: &Auth) -> Auth {
     let mut auth = Auth {
         revision: 0,
         token_key: Bytes::new(),
+        strict: false,
         ..auth.clone()
     };
     for user in &mut auth.users {

@@ -174,6 +174,7 @@ pub(super) fn about(request: &dyn Any, name_of: &dyn Fn(i64) -> Option<String>) 
             keys if keys.is_empty() => format!("{} ({})", it.name, it.role),
             keys => format!("{} ({} for {keys})", it.name, it.role),
         };
+        admin::RevokeCertificateRequest, |it| it.certificate.as_ref().map(|it| format!("{} ({})", it.name, it.key_id)).unwrap_or_default();
         admin::RevokeTokenRequest, |it| named("id", &it.name, it.id).trim_start_matches("id ").to_owned();
     }
     String::new()

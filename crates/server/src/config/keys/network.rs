@@ -104,6 +104,13 @@ pub(super) static KEYS: &[Key] = &[
     )
     .unset("listen.peer"),
     key!(
+        "quorate.tls.certsDir",
+        AfterRestart,
+        Maybe(Path),
+        certs_dir,
+        "directory with cert.pem, key.pem and ca.pem, the defaults for quorate.peer.tls and quorate.client.tls"
+    ),
+    key!(
         "quorate.peer.tls.cert",
         AfterRestart,
         Maybe(Path),

@@ -68,8 +68,7 @@ ENDPOINTS=$NET.1:13333,$NET.2:13333,$NET.3:13333
 as() {
     local name=$1
     shift
-    "$QUORATE" --endpoints "$ENDPOINTS" --timeout "${PATIENCE:-30}" --tls-ca "$ETC/certs/ca.pem" \
-        --tls-cert "$ETC/certs/$name.pem" --tls-key "$ETC/certs/$name-key.pem" "$@"
+    "$QUORATE" --endpoints "$ENDPOINTS" --timeout "${PATIENCE:-30}" --tls-dir "$ETC/certs/$name" "$@"
 }
 cli() { as operator "$@"; }
 json() { cli -o json "$@"; }
@@ -100,7 +99,7 @@ node_of() {
 voters() { json member list | grep -c '"voter": true' || true; }
 three_voters() { [ "$(voters)" = 3 ]; }
 data_nodes() { [ "$(json nodes list | grep -c '"address"')" = "$1" ]; }
-in_certs() { "$QUORATE" certs --out "$ETC/certs" "$@" >/dev/null; }
+in_certs() { "$QUORATE" certs --out "$ETC/certs" --per-holder "$@" >/dev/null; }
 
 # --- the units, the compose file, the chart -------------------------------------------------------
 
@@ -185,12 +184,12 @@ step "leadership handed over from node $before to node $(leader)"
 
 # --- who is refused -------------------------------------------------------------------------------
 
-"$QUORATE" certs --out "$ROOT/stranger" --hosts "$NET.9" --clients 1 >/dev/null
+"$QUORATE" certs --out "$ROOT/stranger" --per-holder --hosts "$NET.9" --clients 1 >/dev/null
 refused "its certificate is signed by an unknown CA" "$QUORATE" --endpoints "$NET.1:13333" --timeout 3 \
     --tls-ca "$ROOT/stranger/ca.pem" collections list
 refused "rejected our certificate" "$QUORATE" --endpoints "$NET.1:13333" --timeout 3 \
-    --tls-ca "$ETC/certs/ca.pem" --tls-cert "$ROOT/stranger/client-1.pem" \
-    --tls-key "$ROOT/stranger/client-1-key.pem" collections list
+    --tls-ca "$ETC/certs/ca.pem" --tls-cert "$ROOT/stranger/client-1/cert.pem" \
+    --tls-key "$ROOT/stranger/client-1/key.pem" collections list
 refused "the request has no token" "$QUORATE" --endpoints "$NET.1:13333" --timeout 3 \
     --tls-ca "$ETC/certs/ca.pem" collections list
 logged replica-1 "rejected connection" || fail "replica 1 does not log whom it refused"
@@ -222,12 +221,12 @@ step "data nodes' ports speak TLS and refuse strangers"
 
 # The peers' port refuses a client's certificate.
 refused "is the peer port" "$QUORATE" --endpoints "$NET.1:13334" --timeout 3 \
-    --tls-ca "$ETC/certs/ca.pem" --tls-cert "$ETC/certs/reader.pem" \
-    --tls-key "$ETC/certs/reader-key.pem" collections list
+    --tls-ca "$ETC/certs/ca.pem" --tls-cert "$ETC/certs/reader/cert.pem" \
+    --tls-key "$ETC/certs/reader/key.pem" collections list
 logged replica-1 "rejected a peer.*reader" || fail "replica 1 does not log the client that acted as a peer"
 
 # A replica with certificates of another authority, and one without any.
-sed -e "s#$ETC/certs/$NET.3#$ROOT/stranger/$NET.9#g" -e "s#$ETC/certs/ca#$ROOT/stranger/ca#g" \
+sed -e "s#$ETC/certs/$NET.3#$ROOT/stranger/$NET.9#g" \
     -e "s#$NET.3#$NET.9#g" -e "s#replica-3#stranger#" "$ETC/quorate-3.yaml" >"$ETC/quorate-9.yaml"
 start_replica 9
 until_true "the stranger listens" logged replica-9 listening

@@ -89,7 +89,13 @@ for unit; do
     fi
 done
 SYSTEMCTL
-chmod 755 "$root/usr/local/bin/systemctl"
+# The machines have no SSH server. This stand-in takes root@HOST and a command.
+for n in $MACHINES; do echo "${PIDS[host$n]}" >"$root/run/root@host$n"; done
+cat >"$root/usr/local/bin/ssh" <<SSH
+#!/bin/bash
+exec nsenter --target "\$(cat "/run/\$1")" --net --uts --mount chroot '$root' "\${@:2}"
+SSH
+chmod 755 "$root/usr/local/bin/systemctl" "$root/usr/local/bin/ssh"
 
 # Whether all started units are up. A user would check that before the next command.
 all_up() {
@@ -157,6 +163,7 @@ follow() {
 }
 
 follow install.md
+[ "$(on 2 grep -rl 'PRIVATE KEY' /etc/quorate)" = /etc/quorate/certs/host2/key.pem ] || fail "host2 has other keys than its own"
 follow etcd.md
 follow backup.md
 follow restore.md

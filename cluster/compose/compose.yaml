@@ -20,22 +20,22 @@ x-s3: &s3
   QUORATE_S3_ALLOW_HTTP: ${QUORATE_S3_ALLOW_HTTP:-false}
 
 # Also for `docker compose exec quorate-1 quorate …`.
-x-operator: &operator
+x-connection: &connection
   QUORATE_ENDPOINTS: quorate-1:13333,quorate-2:13333,quorate-3:13333
-  QUORATE_TLS_CA: /etc/quorate/certs/ca.pem
-  QUORATE_TLS_CERT: /etc/quorate/certs/client-1.pem
-  QUORATE_TLS_KEY: /etc/quorate/certs/client-1-key.pem
+  QUORATE_TLS_DIR: /etc/quorate/certs
 
 x-server: &server
-  <<: [*s3, *operator]
+  <<: [*s3, *connection]
   QUORATE_LISTEN_ETCD: 0.0.0.0:2379
   QUORATE_CLUSTER_AUTOREPLACE: "true"
-  # RBAC: maps certificate names to roles. See docs/security.md.
+  QUORATE_TLS_CERTSDIR: /etc/quorate/certs
+  # RBAC: maps certificate names to roles (docs/security.md). `exec` uses a replica's certificate, which has full
+  # access through the peer port anyway.
   QUORATE_ACCESS_ENABLED: "true"
-  QUORATE_ACCESS_CERTIFICATES: client-*=operator, writer*=writer, reader*=reader, datanode-*=node
+  QUORATE_ACCESS_CERTIFICATES: client-*=operator, quorate-?=operator, writer*=writer, reader*=reader, datanode-*=node
 
 x-client: &client
-  <<: [*s3, *operator]
+  <<: [*s3, *connection]
   QUORATE_OBJECT_STORE: ${OBJECT_STORE:-/var/lib/quorate-objects}
 
 x-replica: &replica
@@ -52,29 +52,42 @@ x-datanode: &datanode
   command: [datanode]
   restart: unless-stopped
   stop_grace_period: 30s
-  volumes:
-    - certs:/etc/quorate/certs:ro
-    - objects:/var/lib/quorate-objects
   depends_on:
     certs:
       condition: service_completed_successfully
 
 services:
-  # Runs once to create the CA and all certificates.
+  # Creates the CA and the certificates, and gives each holder a volume with only its own. Applications mount
+  # `certs-writer`.
   certs:
     image: quorate
     build:
       context: ../..
       dockerfile: cluster/compose/Dockerfile
-    entrypoint: [/bin/sh, -c]
+    # Root, because it gives the new volumes to the image's user.
+    user: "0"
+    entrypoint: [/bin/sh, -ec]
     command:
-      - >-
-        test -e /etc/quorate/certs/ca.pem ||
-        quorate certs --out /etc/quorate/certs
-        --hosts quorate-1,quorate-2,quorate-3 --names localhost,127.0.0.1
-        --clients 1 --client datanode-1 --client datanode-2
+      - |
+        cd /etc/quorate/certs
+        test -e ca.pem || quorate certs --out . --hosts quorate-1,quorate-2,quorate-3 --names localhost,127.0.0.1
+        for volume in /holders/*; do
+          name=$$(basename "$$volume")
+          test -e "$$name.pem" || quorate certs --out . --client "$$name"
+          cp ca.pem "$$volume/ca.pem"
+          cp "$$name.pem" "$$volume/cert.pem"
+          cp "$$name-key.pem" "$$volume/key.pem"
+        done
+        chown -R 10001:10001 . /holders/*
     volumes:
       - certs:/etc/quorate/certs
+      - certs-quorate-1:/holders/quorate-1
+      - certs-quorate-2:/holders/quorate-2
+      - certs-quorate-3:/holders/quorate-3
+      - certs-datanode-1:/holders/datanode-1
+      - certs-datanode-2:/holders/datanode-2
+      - certs-client-1:/holders/client-1
+      - certs-writer:/holders/writer
 
   quorate-1:
     <<: *replica
@@ -86,14 +99,8 @@ services:
       QUORATE_OBJECTSTORE_URL: ${OBJECT_STORE:-/var/lib/quorate-objects}
       QUORATE_ADVERTISE_CLIENT: quorate-1:13333
       QUORATE_ADVERTISE_PEER: quorate-1:13334
-      QUORATE_PEER_TLS_CERT: /etc/quorate/certs/quorate-1.pem
-      QUORATE_PEER_TLS_KEY: /etc/quorate/certs/quorate-1-key.pem
-      QUORATE_PEER_TLS_CA: /etc/quorate/certs/ca.pem
-      QUORATE_CLIENT_TLS_CERT: /etc/quorate/certs/quorate-1.pem
-      QUORATE_CLIENT_TLS_KEY: /etc/quorate/certs/quorate-1-key.pem
-      QUORATE_CLIENT_TLS_CA: /etc/quorate/certs/ca.pem
     volumes:
-      - certs:/etc/quorate/certs:ro
+      - certs-quorate-1:/etc/quorate/certs:ro
       - replica-1:/var/lib/quorate
       - objects:/var/lib/quorate-objects
 
@@ -106,14 +113,8 @@ services:
       QUORATE_OBJECTSTORE_URL: ${OBJECT_STORE:-/var/lib/quorate-objects}
       QUORATE_ADVERTISE_CLIENT: quorate-2:13333
       QUORATE_ADVERTISE_PEER: quorate-2:13334
-      QUORATE_PEER_TLS_CERT: /etc/quorate/certs/quorate-2.pem
-      QUORATE_PEER_TLS_KEY: /etc/quorate/certs/quorate-2-key.pem
-      QUORATE_PEER_TLS_CA: /etc/quorate/certs/ca.pem
-      QUORATE_CLIENT_TLS_CERT: /etc/quorate/certs/quorate-2.pem
-      QUORATE_CLIENT_TLS_KEY: /etc/quorate/certs/quorate-2-key.pem
-      QUORATE_CLIENT_TLS_CA: /etc/quorate/certs/ca.pem
     volumes:
-      - certs:/etc/quorate/certs:ro
+      - certs-quorate-2:/etc/quorate/certs:ro
       - replica-2:/var/lib/quorate
       - objects:/var/lib/quorate-objects
 
@@ -126,14 +127,8 @@ services:
       QUORATE_OBJECTSTORE_URL: ${OBJECT_STORE:-/var/lib/quorate-objects}
       QUORATE_ADVERTISE_CLIENT: quorate-3:13333
       QUORATE_ADVERTISE_PEER: quorate-3:13334
-      QUORATE_PEER_TLS_CERT: /etc/quorate/certs/quorate-3.pem
-      QUORATE_PEER_TLS_KEY: /etc/quorate/certs/quorate-3-key.pem
-      QUORATE_PEER_TLS_CA: /etc/quorate/certs/ca.pem
-      QUORATE_CLIENT_TLS_CERT: /etc/quorate/certs/quorate-3.pem
-      QUORATE_CLIENT_TLS_KEY: /etc/quorate/certs/quorate-3-key.pem
-      QUORATE_CLIENT_TLS_CA: /etc/quorate/certs/ca.pem
     volumes:
-      - certs:/etc/quorate/certs:ro
+      - certs-quorate-3:/etc/quorate/certs:ro
       - replica-3:/var/lib/quorate
       - objects:/var/lib/quorate-objects
 
@@ -142,9 +137,9 @@ services:
     <<: *image
     command: member apply --members quorate-1:13334=quorate-1:13333,quorate-2:13334=quorate-2:13333,quorate-3:13334=quorate-3:13333
     restart: on-failure
-    environment: *operator
+    environment: *connection
     volumes:
-      - certs:/etc/quorate/certs:ro
+      - certs-client-1:/etc/quorate/certs:ro
     depends_on: [quorate-1, quorate-2, quorate-3]
 
   datanode-1:
@@ -156,8 +151,9 @@ services:
       QUORATE_DATANODE_HEALTH_LISTEN: 0.0.0.0:21125
       QUORATE_DATANODE_ADVERTISE: datanode-1:21124
       QUORATE_DATANODE_TLS: "true"
-      QUORATE_TLS_CERT: /etc/quorate/certs/datanode-1.pem
-      QUORATE_TLS_KEY: /etc/quorate/certs/datanode-1-key.pem
+    volumes:
+      - certs-datanode-1:/etc/quorate/certs:ro
+      - objects:/var/lib/quorate-objects
 
   datanode-2:
     <<: *datanode
@@ -168,8 +164,9 @@ services:
       QUORATE_DATANODE_HEALTH_LISTEN: 0.0.0.0:21125
       QUORATE_DATANODE_ADVERTISE: datanode-2:21124
       QUORATE_DATANODE_TLS: "true"
-      QUORATE_TLS_CERT: /etc/quorate/certs/datanode-2.pem
-      QUORATE_TLS_KEY: /etc/quorate/certs/datanode-2-key.pem
+    volumes:
+      - certs-datanode-2:/etc/quorate/certs:ro
+      - objects:/var/lib/quorate-objects
 
   # The command line, for `run --rm cli …`.
   cli:
@@ -177,11 +174,18 @@ services:
     profiles: [cli]
     environment: *client
     volumes:
-      - certs:/etc/quorate/certs:ro
+      - certs-client-1:/etc/quorate/certs:ro
       - objects:/var/lib/quorate-objects
 
 volumes:
   certs:
+  certs-quorate-1:
+  certs-quorate-2:
+  certs-quorate-3:
+  certs-datanode-1:
+  certs-datanode-2:
+  certs-client-1:
+  certs-writer:
   replica-1:
   replica-2:
   replica-3:

@@ -12,19 +12,11 @@ quorate:
   advertise:
     client: quorate-3.example.net:13333
     peer: quorate-3.example.net:13334
-  # Create the certificates with: quorate certs --out /etc/quorate/certs --hosts quorate-1.example.net,…
-  peer:
-    tls:
-      cert: /etc/quorate/certs/quorate-3.example.net.pem
-      key: /etc/quorate/certs/quorate-3.example.net-key.pem
-      ca: /etc/quorate/certs/ca.pem
-  # Clients and data nodes present a certificate or a token. Without this section, the client port has no TLS.
-  client:
-    tls:
-      cert: /etc/quorate/certs/quorate-3.example.net.pem
-      key: /etc/quorate/certs/quorate-3.example.net-key.pem
-      ca: /etc/quorate/certs/ca.pem
-  # RBAC: maps certificate names to roles. Create one with: quorate certs --out /etc/quorate/certs --client NAME.
+  # This replica's directory from `quorate certs --per-holder` (docs/tls.md). It enables TLS on the client, etcd and
+  # peer ports. Run that command on another machine: no replica needs the CA's key.
+  tls:
+    certsDir: /etc/quorate/certs/quorate-3.example.net
+  # RBAC: maps certificate names to roles.
   # `quorate tokens create` creates tokens as an alternative. docs/security.md describes the roles.
   access:
     enabled: true

@@ -57,6 +57,14 @@ def read(directory, *overrides):
     return pods + milvus_and_minio(f"{directory}/milvus-values.yaml", [each.name for each in pods])
 
 
+def mounted(volume, secrets):
+    """The files of a secret volume."""
+    data = secrets[volume["secretName"]]
+    if "items" not in volume:
+        return data
+    return {item["path"]: data[item["key"]] for item in volume["items"] if item["key"] in data or not volume.get("optional")}
+
+
 def pod(name, spec, secrets):
     (container,) = spec["containers"]
     variables = {}
@@ -69,7 +77,7 @@ def pod(name, spec, secrets):
         else:
             value = re.sub(r"\$\((\w+)\)", lambda match: variables[match[1]], variable["value"])
         variables[variable["name"]] = value
-    files = {each["name"]: secrets[each["secret"]["secretName"]] for each in spec.get("volumes", []) if "secret" in each}
+    files = {each["name"]: mounted(each["secret"], secrets) for each in spec.get("volumes", []) if "secret" in each}
     ports = {port["name"]: port["containerPort"] for port in container.get("ports", [])}
     requests = [container[probe]["httpGet"] for probe in PROBES if probe in container]
     return Spec(

@@ -26,6 +26,7 @@ def container(name, service):
         command=service.get("command"),
         variables=service.get("environment", {}),
         volumes={each["target"]: Volume(each["source"], each.get("read_only", False)) for each in service.get("volumes", [])},
+        user=int(service["user"]) if "user" in service else None,
         checks=checks,
         restarts=service.get("restart") == "unless-stopped",
         after=list(service.get("depends_on", {})),

@@ -178,6 +178,8 @@ def check_operators(case, replica):
     if case.has_roles:
         token = replica.run("quorate", "tokens", "create", "--role=operator", "--name=admin", *case.operator)
         assert token.returncode == 0, f"the operator cannot create a token: {token.stderr}"
+        keys = [name for name in replica.run("ls", CERTS).stdout.split() if name.endswith("key.pem")]
+        assert keys and all(name == "key.pem" or name.startswith("quorate-") for name in keys), f"a replica has the keys {keys}"
         anonymous = replica.run("env", "-i", "/usr/bin/quorate", "status", f"--tls-ca={CERTS}/ca.pem")
         assert anonymous.returncode != 0 and "has no token" in anonymous.stderr, f"without credentials: {anonymous.stderr}"
 

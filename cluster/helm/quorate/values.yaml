@@ -42,7 +42,7 @@ replicas:
 
 tls:
   # Secret with ca.pem, <pod>.pem and <pod>-key.pem of every replica, client.pem and client-key.pem, datanode.pem
-  # and datanode-key.pem.
+  # and datanode-key.pem. `client` is the operator. Applications use the secret NAME-writer.
   secretName: quorate-tls
   # Generate that secret on install; upgrades keep it. Do not use this with tools that render the chart without
   # cluster access (helm template, Argo CD), which would generate new certificates each time.

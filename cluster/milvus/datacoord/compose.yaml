@@ -18,31 +18,43 @@ x-settings: &settings
   QUORATE_LISTEN_DATACOORD: 0.0.0.0:13335
   # Operators use port 13333, with TLS and roles.
   QUORATE_ACCESS_ENABLED: "true"
-  QUORATE_ACCESS_CERTIFICATES: operator=operator
-  QUORATE_CLIENT_TLS_CA: /etc/quorate/certs/ca.pem
-  QUORATE_PEER_TLS_CA: /etc/quorate/certs/ca.pem
-  # For `docker compose exec quorate-1 quorate …`.
+  QUORATE_ACCESS_CERTIFICATES: operator=operator, quorate-?=operator
+  QUORATE_TLS_CERTSDIR: /etc/quorate/certs
+  # For `docker compose exec quorate-1 quorate …`, with the replica's own certificate.
   QUORATE_ENDPOINTS: quorate-1:13333,quorate-2:13333,quorate-3:13333
-  QUORATE_TLS_CA: /etc/quorate/certs/ca.pem
-  QUORATE_TLS_CERT: /etc/quorate/certs/operator.pem
-  QUORATE_TLS_KEY: /etc/quorate/certs/operator-key.pem
+  QUORATE_TLS_DIR: /etc/quorate/certs
 
 x-dependencies: &dependencies
   certs: {condition: service_completed_successfully}
   minio: {condition: service_healthy}
 
 services:
-  # Creates the CA and all certificates on the first start.
+  # Creates the CA and the certificates, and gives each holder a volume with only its own.
   certs:
     extends: {file: ../services.yaml, service: quorate}
     build: {context: ../../.., dockerfile: cluster/compose/Dockerfile}
     pull_policy: missing
-    entrypoint: [/bin/sh, -c]
+    # Root, because it gives the new volumes to the image's user.
+    user: "0"
+    entrypoint: [/bin/sh, -ec]
     command:
-      - >-
-        test -e /etc/quorate/certs/ca.pem ||
-        quorate certs --out /etc/quorate/certs --hosts quorate-1,quorate-2,quorate-3 --names localhost,127.0.0.1 --client operator
-    volumes: [certs:/etc/quorate/certs]
+      - |
+        cd /etc/quorate/certs
+        test -e ca.pem || quorate certs --out . --hosts quorate-1,quorate-2,quorate-3 --names localhost,127.0.0.1
+        for volume in /holders/*; do
+          name=$$(basename "$$volume")
+          test -e "$$name.pem" || quorate certs --out . --client "$$name"
+          cp ca.pem "$$volume/ca.pem"
+          cp "$$name.pem" "$$volume/cert.pem"
+          cp "$$name-key.pem" "$$volume/key.pem"
+        done
+        chown -R 10001:10001 . /holders/*
+    volumes:
+      - certs:/etc/quorate/certs
+      - certs-quorate-1:/holders/quorate-1
+      - certs-quorate-2:/holders/quorate-2
+      - certs-quorate-3:/holders/quorate-3
+      - certs-operator:/holders/operator
 
   quorate-1:
     extends: {file: ../services.yaml, service: replica}
@@ -51,12 +63,8 @@ services:
       <<: *settings
       QUORATE_ADVERTISE_CLIENT: quorate-1:13333
       QUORATE_ADVERTISE_PEER: quorate-1:13334
-      QUORATE_CLIENT_TLS_CERT: /etc/quorate/certs/quorate-1.pem
-      QUORATE_CLIENT_TLS_KEY: /etc/quorate/certs/quorate-1-key.pem
-      QUORATE_PEER_TLS_CERT: /etc/quorate/certs/quorate-1.pem
-      QUORATE_PEER_TLS_KEY: /etc/quorate/certs/quorate-1-key.pem
     ports: ["127.0.0.1:13333:13333"]
-    volumes: ["certs:/etc/quorate/certs:ro", quorate-1:/var/lib/quorate]
+    volumes: ["certs-quorate-1:/etc/quorate/certs:ro", quorate-1:/var/lib/quorate]
     depends_on: *dependencies
 
   quorate-2:
@@ -66,11 +74,7 @@ services:
       <<: *settings
       QUORATE_ADVERTISE_CLIENT: quorate-2:13333
       QUORATE_ADVERTISE_PEER: quorate-2:13334
-      QUORATE_CLIENT_TLS_CERT: /etc/quorate/certs/quorate-2.pem
-      QUORATE_CLIENT_TLS_KEY: /etc/quorate/certs/quorate-2-key.pem
-      QUORATE_PEER_TLS_CERT: /etc/quorate/certs/quorate-2.pem
-      QUORATE_PEER_TLS_KEY: /etc/quorate/certs/quorate-2-key.pem
-    volumes: ["certs:/etc/quorate/certs:ro", quorate-2:/var/lib/quorate]
+    volumes: ["certs-quorate-2:/etc/quorate/certs:ro", quorate-2:/var/lib/quorate]
     depends_on: *dependencies
 
   quorate-3:
@@ -80,11 +84,7 @@ services:
       <<: *settings
       QUORATE_ADVERTISE_CLIENT: quorate-3:13333
       QUORATE_ADVERTISE_PEER: quorate-3:13334
-      QUORATE_CLIENT_TLS_CERT: /etc/quorate/certs/quorate-3.pem
-      QUORATE_CLIENT_TLS_KEY: /etc/quorate/certs/quorate-3-key.pem
-      QUORATE_PEER_TLS_CERT: /etc/quorate/certs/quorate-3.pem
-      QUORATE_PEER_TLS_KEY: /etc/quorate/certs/quorate-3-key.pem
-    volumes: ["certs:/etc/quorate/certs:ro", quorate-3:/var/lib/quorate]
+    volumes: ["certs-quorate-3:/etc/quorate/certs:ro", quorate-3:/var/lib/quorate]
     depends_on: *dependencies
 
   sidecar:
@@ -118,6 +118,10 @@ services:
 
 volumes:
   certs:
+  certs-quorate-1:
+  certs-quorate-2:
+  certs-quorate-3:
+  certs-operator:
   quorate-1:
   quorate-2:
   quorate-3:

@@ -150,16 +150,41 @@ true
 {{- end -}}
 {{- end -}}
 
-{{/* The TLS variables of an operator's commands. */}}
-{{- define "quorate.operatorEnv" -}}
-{{- if include "quorate.clientTls" . -}}
+{{/* The TLS variables of a client: (list ROOT NAME). */}}
+{{- define "quorate.tlsEnv" -}}
+{{- if include "quorate.clientTls" (first .) -}}
 - name: QUORATE_TLS_CA
   value: /etc/quorate/certs/ca.pem
 - name: QUORATE_TLS_CERT
-  value: /etc/quorate/certs/client.pem
+  value: /etc/quorate/certs/{{ last . }}.pem
 - name: QUORATE_TLS_KEY
-  value: /etc/quorate/certs/client-key.pem
+  value: /etc/quorate/certs/{{ last . }}-key.pem
 {{- end }}
+{{- end -}}
+
+{{/*
+A volume with the CA certificate, the files of some holders, and those that a pod's values name, such as a revocation
+list: (list ROOT VALUES HOLDERS).
+*/}}
+{{- define "quorate.certsVolume" -}}
+{{- $root := first . -}}
+{{- $files := list "ca.pem" -}}
+{{- range regexFindAll "/etc/quorate/certs/[\\w.-]+" (toJson (index . 1)) -1 }}
+{{- $files = append $files (base .) }}
+{{- end }}
+{{- range last . }}
+{{- $files = concat $files (list (printf "%s.pem" .) (printf "%s-key.pem" .)) }}
+{{- end -}}
+- name: certs
+  secret:
+    secretName: {{ $root.Values.tls.secretName }}
+    defaultMode: 0440
+    # The secret need not have every item.
+    optional: true
+    items:
+      {{- range uniq $files }}
+      - {key: {{ . }}, path: {{ . }}}
+      {{- end }}
 {{- end -}}
 
 {{/* Scheduling options of the replicas or the data nodes, given their values. */}}
@@ -192,7 +217,7 @@ spec:
       env:
         - name: QUORATE_ENDPOINTS
           value: {{ .endpoints | quote }}
-        {{- include "quorate.operatorEnv" .root | nindent 8 }}
+        {{- include "quorate.tlsEnv" (list .root "client") | nindent 8 }}
       resources:
         requests:
           cpu: 10m
@@ -202,10 +227,7 @@ spec:
           mountPath: /etc/quorate/certs
           readOnly: true
   volumes:
-    - name: certs
-      secret:
-        secretName: {{ .root.Values.tls.secretName }}
-        defaultMode: 0440
+    {{- include "quorate.certsVolume" (list .root nil (list "client")) | nindent 4 }}
 {{- end -}}
 
 {{/* What all pods have in common. */}}
@@ -240,7 +262,7 @@ capabilities:
 {{/* The commands that create the certificate secret manually. */}}
 {{- define "quorate.certificateSteps" -}}
 {{- $name := include "quorate.name" . -}}
-  quorate certs --out certs --client client --client datanode \
+  quorate certs --out certs --client client --client datanode --client writer \
     --hosts {{ range $i := until (int .Values.replicas.count) }}{{ if $i }},{{ end }}{{ $name }}-{{ $i }}.{{ $name }}-peers{{ end }} \
     --names localhost,127.0.0.1,{{ include "quorate.serviceNames" . }}
   kubectl create secret generic {{ .Values.tls.secretName }} --namespace {{ .Release.Namespace }} \
@@ -251,4 +273,6 @@ capabilities:
     --from-file={{ $name }}-{{ $i }}.pem=certs/{{ $name }}-{{ $i }}.{{ $name }}-peers.pem \
     --from-file={{ $name }}-{{ $i }}-key.pem=certs/{{ $name }}-{{ $i }}.{{ $name }}-peers-key.pem
 {{- end }}
+  kubectl create secret generic {{ .Values.tls.secretName }}-writer --namespace {{ .Release.Namespace }} \
+    --from-file=ca.pem=certs/ca.pem --from-file=cert.pem=certs/writer.pem --from-file=key.pem=certs/writer-key.pem
 {{- end -}}

@@ -14,6 +14,7 @@
 {{- $pods = append $pods (printf "%s-%d" $name $i) }}
 {{- $hosts = append $hosts (printf "%s-%d.%s-peers" $name $i $name) }}
 {{- end }}
+{{- $writer := (lookup "v1" "Secret" .Release.Namespace (printf "%s-writer" $secret)).data }}
 # Outlives the release, as the replicas' volumes do.
 apiVersion: v1
 kind: Secret
@@ -31,6 +32,9 @@ data:
   {{- $replica := genSignedCert "replica" (list "127.0.0.1") $hosts 3650 $authority }}
   {{- $client := genSignedCert "client" nil nil 3650 $authority }}
   {{- $datanode := genSignedCert "datanode" nil nil 3650 $authority }}
+  {{- with genSignedCert "writer" nil nil 3650 $authority }}
+  {{- $writer = dict "ca.pem" (b64enc $authority.Cert) "cert.pem" (b64enc .Cert) "key.pem" (b64enc .Key) }}
+  {{- end }}
   ca.pem: {{ $authority.Cert | b64enc }}
   client.pem: {{ $client.Cert | b64enc }}
   client-key.pem: {{ $client.Key | b64enc }}
@@ -41,6 +45,19 @@ data:
   {{ . }}-key.pem: {{ $replica.Key | b64enc }}
   {{- end }}
   {{- end }}
+{{- with $writer }}
+---
+# For applications.
+apiVersion: v1
+kind: Secret
+metadata:
+  name: {{ $secret }}-writer
+  labels: {{- include "quorate.labels" $ | nindent 4 }}
+  annotations:
+    helm.sh/resource-policy: keep
+type: Opaque
+data: {{- toYaml . | nindent 2 }}
+{{- end }}
 {{- else if and (not $known) (lookup "v1" "Secret" .Release.Namespace "") }}
 {{- /* The second lookup succeeds only against a real cluster. Without the secret, no pod would start. */}}
 {{- fail (printf "there is no secret %s with certificates in namespace %s. Set tls.generate=true to generate it, or create it:\n  %s" $secret .Release.Namespace (include "quorate.certificateSteps" .)) }}

@@ -59,17 +59,12 @@ spec:
                   fieldPath: metadata.name
             - name: QUORATE_ENDPOINTS
               value: {{ include "quorate.endpoints" . | quote }}
+            {{- /* Without roles, the secret may lack a data node's certificate, and every client has full access. */}}
+            {{- $holder := include "quorate.access" . | empty | ternary "client" "datanode" }}
+            {{- include "quorate.tlsEnv" (list . $holder) | nindent 12 }}
             {{- if include "quorate.access" . }}
-            - name: QUORATE_TLS_CA
-              value: /etc/quorate/certs/ca.pem
-            - name: QUORATE_TLS_CERT
-              value: /etc/quorate/certs/datanode.pem
-            - name: QUORATE_TLS_KEY
-              value: /etc/quorate/certs/datanode-key.pem
             - name: QUORATE_DATANODE_TLS
               value: "true"
-            {{- else }}
-            {{- include "quorate.operatorEnv" . | nindent 12 }}
             {{- end }}
             - name: QUORATE_DATANODE_LISTEN
               value: 0.0.0.0:21124
@@ -137,10 +132,7 @@ spec:
           secret:
             secretName: {{ . }}
         {{- end }}
-        - name: certs
-          secret:
-            secretName: {{ .Values.tls.secretName }}
-            defaultMode: 0440
+        {{- include "quorate.certsVolume" (list . .Values.dataNodes (list $holder)) | nindent 8 }}
         {{- if .Values.dataNodes.volume.enabled }}
         - name: objects
           persistentVolumeClaim:

@@ -87,7 +87,7 @@ spec:
                   key: first
             - name: QUORATE_ENDPOINTS
               value: $(POD_NAME).{{ include "quorate.name" . }}-peers:13333,$(FIRST_REPLICAS)
-            {{- include "quorate.operatorEnv" . | nindent 12 }}
+            {{- include "quorate.tlsEnv" (list . "$(POD_NAME)") | nindent 12 }}
             {{- with include "quorate.objectStore" . }}
             - name: QUORATE_OBJECTSTORE_URL
               value: {{ . | quote }}
@@ -113,8 +113,10 @@ spec:
             {{- if include "quorate.access" . }}
             - name: QUORATE_ACCESS_ENABLED
               value: "true"
+            # `kubectl exec` uses the replica's certificate, which has full access through the peer port anyway.
+            {{- $own := printf "%[1]s-*.%[1]s-peers=operator" (include "quorate.name" .) }}
             - name: QUORATE_ACCESS_CERTIFICATES
-              value: {{ .Values.access.certificates | quote }}
+              value: {{ list .Values.access.certificates $own (and .Values.tls.generate "replica=operator") | compact | join ", " | quote }}
             {{- end }}
             {{- with include "quorate.milvusEnv" . | trim }}
             {{- . | nindent 12 }}
@@ -222,10 +224,12 @@ spec:
           persistentVolumeClaim:
             claimName: {{ include "quorate.name" . }}-objects
         {{- end }}
-        - name: certs
-          secret:
-            secretName: {{ .Values.tls.secretName }}
-            defaultMode: 0440
+        {{- /* The pods share this template, which must not change when they are scaled. */}}
+        {{- $pods := list }}
+        {{- range until (int (max 9 .Values.replicas.count)) }}
+        {{- $pods = append $pods (printf "%s-%d" (include "quorate.name" $) .) }}
+        {{- end }}
+        {{- include "quorate.certsVolume" (list . .Values.replicas $pods) | nindent 8 }}
   volumeClaimTemplates:
     - metadata:
         name: data

@@ -160,15 +160,17 @@ impl Run<'_> {
         if step.is_watch("create_request") {
             return is_fixed_later(step, self.sides[0].revision().await?);
         }
-        Ok(step.is_watch("progress_request") && !self.reports_progress(step.stream))
+        Ok(step.is_watch("progress_request")
+            && !self.reports_progress(step.stream, self.sides[0].revision().await?))
     }
 
-    /// etcd reports no progress on a stream until the client has cancelled its compacted watches.
-    fn reports_progress(&self, stream: usize) -> bool {
+    /// etcd reports no progress on a stream until the client has cancelled its compacted watches, nor, since 3.5.22,
+    /// before the start revision of each watch.
+    fn reports_progress(&self, stream: usize, newest: i64) -> bool {
         !self
             .watchers
             .iter()
-            .any(|it| it.stream == stream && it.forgotten)
+            .any(|it| it.stream == stream && (it.forgotten || it.request.start_revision > newest))
     }
 
     async fn take(&mut self, step: &Step) -> Result<Option<Difference>> {
@@ -247,7 +249,7 @@ impl Run<'_> {
         }
         // Events that should not have been sent arrive before the answer to this request.
         let mut streams: Vec<usize> = self.watchers.iter().map(|watcher| watcher.stream).collect();
-        streams.retain(|stream| self.reports_progress(*stream));
+        streams.retain(|stream| self.reports_progress(*stream, newest));
         for stream in (0..=HISTORY).filter(|stream| streams.contains(stream)) {
             let request = RequestUnion::ProgressRequest(api::WatchProgressRequest {});
             if let Some(found) = self.take(&watch(stream, request)).await? {

@@ -60,7 +60,7 @@ def instructions(target):
 
 
 def quorate(options, target):
-    image = Image({**tools(), **libraries(options.quorate)})
+    image = Image({**tools("basename", "chown", "cp", "ls"), **libraries(options.quorate)})
     for keyword, text in instructions(target):
         if keyword == "COPY":
             source, path = text.split()[-2:]

@@ -15,7 +15,7 @@ use quorate_rpc::proto::quorate::admin::WhoAmIResponse;
 use quorate_rpc::tls::OpenPort;
 use quorate_rpc::{Call, Role};
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tonic::{Code, Status};
 
 use super::rejections::Rejections;
@@ -37,6 +37,8 @@ pub(super) const RANGE: &str = "/etcdserverpb.KV/Range";
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
 /// The same for an unknown token, and for a replica that is about to finish joining.
 const SHORT_WAIT: Duration = Duration::from_millis(200);
+/// How long the members of a cluster need to reconnect to a process that has restarted.
+const FIRST_CONTACT: Duration = Duration::from_millis(600);
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// What this process knows about the credentials of its cluster.
@@ -70,6 +72,8 @@ pub(crate) struct Gate {
     host: Arc<Host>,
     access: Access,
     rejections: Mutex<Rejections>,
+    /// `Init` waits until then, so that no client can outrun the members of the cluster that this process has lost.
+    init_from: Instant,
 }
 
 fn machine(replica: &Replica) -> &MetaMachine {
@@ -97,7 +101,10 @@ impl Knowledge<'_> {
 impl Gate {
     pub(crate) fn new(host: Arc<Host>) -> Arc<Self> {
         let access = Access::new(&host.config().access);
+        // Roles protect `Init` anyway, and nothing protects a replica with an open peer port.
+        let waits = !host.config().access.enabled && !host.config().peer_insecure;
         Arc::new(Self {
+            init_from: Instant::now() + FIRST_CONTACT * u32::from(waits),
             host,
             access,
             rejections: Mutex::default(),
@@ -163,6 +170,9 @@ impl Gate {
         client: &Presented,
         stage: Stage,
     ) -> Result<KeyBounds, AccessError> {
+        if path == INIT && Instant::now() < self.init_from {
+            return Err(AccessError::Joining);
+        }
         let knowledge = self.knowledge();
         let admitted = knowledge.with_known(stage, |known| {
             let keys = self.check_with(known, path, client)?;
@@ -257,6 +267,7 @@ impl Gate {
         };
         match (error, self.host.replica()) {
             (UnknownToken, _) => sleep(SHORT_WAIT).await,
+            (Joining, _) if Instant::now() < self.init_from => sleep_until(self.init_from).await,
             (Joining, Some(replica)) => {
                 let wait = replica
                     .consensus()

@@ -4,15 +4,19 @@
 
 mod probe;
 
+use std::net::SocketAddr;
+
 use futures::future::join_all;
 use quorate_rpc::access::Allowed;
 use quorate_rpc::calls::Users;
+use quorate_rpc::channel::connect_lazy;
 use quorate_rpc::proto::quorate::peer::{HelloRequest, JoinRequest, Route};
 use quorate_rpc::{Call, Role, peer};
 use quorate_tests::cluster::{Cluster, PATIENCE, is_answered, until};
 
 use super::certificates::Holders;
 use super::{APP_PASSWORD, ROOT_PASSWORD, options, protect, served, stdout};
+use crate::milvus_mode::ROOT_PATH;
 use probe::{Outcome, Probe};
 
 const OPERATOR_TOKEN: &str = "0123456789abcdef0123456789abcdef";
@@ -51,6 +55,14 @@ enum State {
     Unknown,
 }
 
+/// Whether Milvus's components call a method. They have no credentials.
+fn is_for_milvus(call: &Call) -> bool {
+    call.path.starts_with("/milvus.proto.data.DataCoord/")
+        && [Role::Writer, Role::Node]
+            .into_iter()
+            .any(|role| call.open_to.admits(role))
+}
+
 impl Credential {
     fn holder(self) -> &'static str {
         match self {
@@ -75,7 +87,8 @@ impl Credential {
                 call.open_to.admits(role)
             }
             _ if state == State::Unknown => false,
-            Self::Nothing | Self::RevokedToken | Self::Forwarded => false,
+            Self::Nothing => is_for_milvus(call),
+            Self::RevokedToken | Self::Forwarded => false,
             Self::Certificate(role) | Self::Token(role) => call.open_to.admits(role),
             Self::PrefixToken => call.keeps_bounds && call.open_to.admits(Role::Writer),
             Self::User => call.users != Users::Root,
@@ -94,6 +107,8 @@ struct Matrix {
 impl Matrix {
     async fn start(operator_token: &std::path::Path) -> Self {
         let mut options = options(3)
+            .set("quorate.milvus.rootPath", ROOT_PATH)
+            .set("quorate.listen.dataCoord", "127.0.0.1:0")
             .set("quorate.access.certificateUsers", false)
             .set("quorate.access.operatorToken", operator_token.display())
             .set("quorate.raft.snapshotEntries", 20)
@@ -162,14 +177,11 @@ impl Matrix {
             // These ports read no token, so the strongest one stands for all.
             if *credential == Credential::OperatorToken {
                 add("peer", self.holders.channel("operator", ports.peer));
-                add(
-                    "health",
-                    quorate_rpc::channel::connect_lazy(
-                        &ports.health.to_string(),
-                        &Default::default(),
-                    )
-                    .unwrap(),
-                );
+                let plain = |address: SocketAddr| {
+                    connect_lazy(&address.to_string(), &Default::default()).unwrap()
+                };
+                add("health", plain(ports.health));
+                add("DataCoord", plain(self.datacoord(replica)));
             }
         }
         let runs = runs
@@ -185,7 +197,9 @@ impl Matrix {
             for (probe, outcome, text) in outcomes {
                 let expected = match port {
                     "peer" => Some(false),
-                    "health" => (probe.call.open_to != Allowed::Everybody).then_some(false),
+                    "health" | "DataCoord" if probe.call.open_to == Allowed::Everybody => None,
+                    "health" => Some(false),
+                    "DataCoord" => Some(is_for_milvus(probe.call)),
                     "etcd" if probe.path.starts_with("/api/") => Some(false),
                     _ => credential.may_call(probe.call, state),
                 };
@@ -241,11 +255,18 @@ impl Matrix {
         );
     }
 
+    fn datacoord(&self, replica: usize) -> SocketAddr {
+        let client = self.cluster.ports(replica).client;
+        SocketAddr::new(client.ip(), client.port() + 5)
+    }
+
     async fn restart(&mut self, replica: usize, keeps_data: bool) {
         self.cluster.kill_replica(replica).await;
         if !keeps_data {
             std::fs::remove_dir_all(self.cluster.replica_folder(replica)).unwrap();
         }
+        let datacoord = self.datacoord(replica);
+        self.cluster.set("quorate.listen.dataCoord", datacoord);
         self.cluster.start_replica(replica);
         until("the replica listens", async || {
             self.cluster.status(replica).await
@@ -340,6 +361,7 @@ async fn no_client_has_more_or_less_access_than_the_table_says_in_any_phase() {
     };
     let backup = matrix.holders.path("snapshot");
     matrix.cluster.json(&["snapshot", "save", &backup]).await;
+    matrix.restart(follower, true).await;
     matrix.wait_serving(follower).await;
     matrix.check("serving", follower, State::Applied).await;
 

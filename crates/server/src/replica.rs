@@ -97,6 +97,8 @@ pub(super) struct Replica {
     was_formed: bool,
     /// Whether another member was serving as the leader then.
     found_leader: bool,
+    /// Whether another member had etcd's authentication enabled then.
+    found_auth: bool,
     derived_ids: DerivedIds,
     own_etcd_id: u64,
     subsystems: Subsystems,
@@ -236,6 +238,7 @@ impl Replica {
             identity,
             was_formed,
             found_leader,
+            found_auth: reports.iter().any(|report| report.has_authentication),
             derived_ids,
             own_etcd_id,
             subsystems,

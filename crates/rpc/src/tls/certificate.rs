@@ -48,6 +48,11 @@ impl Certificate {
         is_for_host(&self.der[..].into(), host)
     }
 
+    /// Whether it has one of these serial numbers.
+    pub fn has_serial_in(&self, serials: &[Vec<u8>]) -> bool {
+        parse(&self.der[..].into()).is_some_and(|it| serials.contains(&it.serial.to_bytes_be()))
+    }
+
     /// Whether it is a CA's.
     pub fn is_ca(&self) -> bool {
         parse(&self.der[..].into()).is_some_and(|it| it.is_ca())

@@ -352,7 +352,9 @@ impl Gate {
 
     /// The client's role, its key prefixes, and the kind of credential that grants them.
     fn held(&self, client: &Presented) -> Option<(Role, KeyBounds, &'static str)> {
-        if self.is_enforced() {
+        if self.is_enforced()
+            || (self.generation() == Generation::Unknown && self.host.peers_have_auth())
+        {
             return self.identify(client).ok()?.held();
         }
         let role = client.open_port().map_or(Role::Operator, |_| Role::Writer);

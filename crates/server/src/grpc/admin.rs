@@ -224,7 +224,9 @@ service! {
     ) -> GrpcResult<admin::GetCertificateRulesResponse> {
         let revoked = self.host.member()?.admin().revoked_certificates(consistency_of(&request)).await;
         let roles = self.host.config().access.certificates.to_string();
-        grpc_response(revoked.map(|revoked| admin::GetCertificateRulesResponse { roles, revoked }))
+        let ports = self.host.security().credentials();
+        let revoked_serials = ports.iter().flat_map(|port| port.own_limits().revoked_serials).collect();
+        grpc_response(revoked.map(|revoked| admin::GetCertificateRulesResponse { roles, revoked, revoked_serials }))
     }
 
     async fn list_events(

@@ -510,6 +510,7 @@ impl Peer for PeerService {
             backup_target: replica.backup().settings().store.redacted_url(),
             disturbances: Some(self.monitor.disturbances.report(replica)),
             status: Some(status(&self.host)),
+            has_authentication: self.host.has_etcd_auth(),
             certificate_keys: self.host.security().key_ids(),
             acknowledged_term,
             acknowledged_index,

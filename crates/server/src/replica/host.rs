@@ -139,6 +139,9 @@ impl Host {
         self.peers_had_auth
             .lock()
             .take_if(|at| at.elapsed() >= CLAIM_LIFETIME);
+        if replica.found_auth {
+            self.note_peer_auth();
+        }
         // The lock guarantees that the replica is not set yet.
         let _ = self.replica.set(Arc::new(replica));
         // The settings may have been reloaded before the replica existed.

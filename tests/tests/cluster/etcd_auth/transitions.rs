@@ -4,14 +4,14 @@ use futures::future::join_all;
 use futures::{StreamExt, stream};
 use prost::Message;
 use quorate_rpc::proto::etcd as api;
-use quorate_tests::cluster::until;
+use quorate_tests::cluster::{Signal, until};
 use tonic::{Code, Status};
 
 use super::{
     APP_PASSWORD, NO_USER, ROOT_PASSWORD, WRONG_PASSWORD, cli, log_in, next, options, protect,
-    stdout, watch,
+    served, stdout, watch,
 };
-use crate::etcd_user::{User, start, told};
+use crate::etcd_user::{User, range_of, start, told};
 
 #[tokio::test]
 async fn a_request_that_ends_after_auth_enable_has_no_effect() {
@@ -108,4 +108,26 @@ async fn an_etcd_snapshot_is_audited_with_its_user() {
             .then_some(())
     })
     .await;
+}
+
+#[tokio::test]
+async fn a_member_that_has_missed_auth_enable_is_not_open_while_it_catches_up() {
+    let (mut cluster, _) = start(options(3), false).await;
+    let (leader, follower) = (cluster.leader().await, cluster.follower().await);
+    let channel = cluster.plain(follower).await;
+    cluster.replica(follower).signal(Signal::SIGTERM).unwrap();
+    cluster.replica(follower).end().await.unwrap();
+    protect(&User::new(&cluster, leader, "")).await;
+    cluster.start_replica(follower);
+    let read = api::RangeRequest {
+        serializable: true,
+        ..range_of("key", "")
+    };
+    let result = served(async || {
+        api::kv_client::KvClient::new(channel.clone())
+            .range(read.clone())
+            .await
+    })
+    .await;
+    assert_eq!(told(&result.unwrap_err()), NO_USER);
 }

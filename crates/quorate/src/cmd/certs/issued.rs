@@ -201,7 +201,10 @@ fn views(
             },
             expires: expires.map(|at| at.date().to_string()).unwrap_or_default(),
             expired: expires.is_ok_and(|at| at < std::time::SystemTime::now()),
-            revoked: rules.map(|rules| rules.revoked.iter().any(|it| it.key_id == record.key_id)),
+            revoked: rules.map(|rules| {
+                rules.revoked.iter().any(|it| it.key_id == record.key_id)
+                    || local.is_some_and(|it| it.has_serial_in(&rules.revoked_serials))
+            }),
             file: local.map(|it| it.file.display().to_string()),
             name: record.name,
             key_id: record.key_id,

@@ -11,7 +11,7 @@ use quorate_rpc::access::Allowed;
 use quorate_rpc::calls::Users;
 use quorate_rpc::channel::connect_lazy;
 use quorate_rpc::proto::quorate::peer::{HelloRequest, JoinRequest, Route};
-use quorate_rpc::{Call, Role, peer};
+use quorate_rpc::{Call, ChannelOptions, Role, peer};
 use quorate_tests::cluster::{Cluster, PATIENCE, is_answered, until};
 
 use super::certificates::Holders;
@@ -177,9 +177,12 @@ impl Matrix {
             // These ports read no token, so the strongest one stands for all.
             if *credential == Credential::OperatorToken {
                 add("peer", self.holders.channel("operator", ports.peer));
-                let plain = |address: SocketAddr| {
-                    connect_lazy(&address.to_string(), &Default::default()).unwrap()
+                let options = ChannelOptions {
+                    tls: None,
+                    ..self.holders.options("stranger")
                 };
+                let plain =
+                    |address: SocketAddr| connect_lazy(&address.to_string(), &options).unwrap();
                 add("health", plain(ports.health));
                 add("DataCoord", plain(self.datacoord(replica)));
             }

@@ -41,8 +41,6 @@ pub struct Host {
     joining: Mutex<()>,
     alarms: Arc<Alarms>,
     readiness: Readiness,
-    /// When a peer last said that authentication is enabled.
-    peers_had_auth: parking_lot::Mutex<Option<Instant>>,
 }
 
 /// The conditions of readiness that do not depend on Raft.
@@ -53,6 +51,8 @@ struct Readiness {
     is_removed: AtomicBool,
     /// See [`Host::lost_files`].
     lost_files: OnceLock<String>,
+    /// When a peer last said that authentication is enabled.
+    peers_had_auth: parking_lot::Mutex<Option<Instant>>,
     /// Why the initial cluster has not been formed yet.
     bootstrap_obstacle: parking_lot::Mutex<String>,
 }
@@ -90,13 +90,13 @@ impl Host {
             files,
             replica: SetOnce::new(),
             joining: Mutex::new(()),
-            peers_had_auth: parking_lot::Mutex::default(),
             alarms: Arc::default(),
             readiness: Readiness {
                 is_stopping: AtomicBool::new(false),
                 is_etcd_port_open: AtomicBool::new(false),
                 is_removed: AtomicBool::new(is_removed),
                 lost_files: OnceLock::new(),
+                peers_had_auth: parking_lot::Mutex::default(),
                 bootstrap_obstacle: "forming the initial cluster".to_owned().into(),
             },
         }))
@@ -136,7 +136,8 @@ impl Host {
         if let Some(problem) = replica.address_mismatch(&self.config) {
             tracing::warn!("{problem}");
         }
-        self.peers_had_auth
+        self.readiness
+            .peers_had_auth
             .lock()
             .take_if(|at| at.elapsed() >= CLAIM_LIFETIME);
         if replica.found_auth {
@@ -205,12 +206,13 @@ impl Host {
 
     /// Records that a cluster with etcd's authentication has addressed this process as its member.
     pub(crate) fn note_peer_auth(&self) {
-        *self.peers_had_auth.lock() = Some(Instant::now());
+        *self.readiness.peers_had_auth.lock() = Some(Instant::now());
     }
 
     /// Whether that has happened to this replica, or recently to a process without one.
     pub(crate) fn peers_have_auth(&self) -> bool {
-        self.peers_had_auth
+        self.readiness
+            .peers_had_auth
             .lock()
             .is_some_and(|at| self.replica.initialized() || at.elapsed() < CLAIM_LIFETIME)
     }

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use openraft::async_runtime::watch::WatchReceiver;
 use openraft::vote::RaftLeaderId;
 use parking_lot::Mutex;
 use quorate_meta::pb::History;
@@ -55,7 +56,8 @@ impl Consensus {
             *known = (term, history.unwrap_or_default());
         }
         let Some(conflict) = self.conflict(term, &known.1, entries) else {
-            return self.fork().is_none();
+            return self.fork().is_none()
+                && !(known.1.epochs.is_empty() && self.had_other_leader(sender, term));
         };
         if self.prevails_over(sender, &known.1) {
             *self.forks.rival.lock() = Some((sender, Instant::now()));
@@ -64,6 +66,19 @@ impl Consensus {
             let _ = self.forks.own.set(conflict);
         }
         false
+    }
+
+    /// Whether another member than `sender` seems to have led `term`. The synced vote can lag, so this only holds a
+    /// message back until one with the sender's history decides.
+    fn had_other_leader(&self, sender: MemberId, term: u64) -> bool {
+        let voted = self.raft.server_metrics().borrow_watched().vote.leader_id;
+        voted.term() == term
+            && *voted.node_id() != sender
+            && self
+                .store
+                .applied_log_id()
+                .is_some_and(|id| term_of(&id) == term)
+            && !planted("forks-unchecked")
     }
 
     fn conflict(

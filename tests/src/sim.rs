@@ -28,6 +28,7 @@ mod lifecycle;
 mod liveness;
 mod lost_disks;
 mod members;
+mod minority;
 mod net;
 mod node_sync;
 mod node_work;
@@ -66,6 +67,7 @@ use data_node::DataNode;
 use deleter::Deleter;
 use fault::Nemesis;
 use history::History;
+use minority::Stranded;
 use objects::Store;
 use partitions::Partitions;
 use replica::Cluster;
@@ -192,7 +194,7 @@ impl Report {
 /// Runs a plan.
 pub fn run(plan: Plan) -> Report {
     if plan.nemesis && plan.trap.is_none() && plan.sabotage.is_none() {
-        let violations = [run_liveness(plan), run_copies(plan)].concat();
+        let violations = [run_liveness(plan), run_copies(plan), run_minority(plan)].concat();
         if !violations.is_empty() {
             return broken_off(plan.seed, violations);
         }
@@ -229,6 +231,19 @@ pub fn run_copies(plan: Plan) -> Vec<String> {
     let ended = on_a_thread(plan.seed, move || async move {
         let world = Arc::new(World::new(plan.seed, plan.print));
         copies::run(cluster(&world, plan.replicas, None, None, true), fault).await;
+        world.violations()
+    });
+    ended.unwrap_or_else(|problem| vec![problem])
+}
+
+/// Runs only the part of a plan in which a member reaches a replaced leader. Consecutive seeds take turns with the kind
+/// of member.
+pub fn run_minority(plan: Plan) -> Vec<String> {
+    let stranded = Stranded::ALL[(plan.seed % Stranded::ALL.len() as u64) as usize];
+    let ended = on_a_thread(plan.seed, move || async move {
+        let world = Arc::new(World::new(plan.seed, plan.print));
+        let cluster = cluster(&world, stranded.voters(), None, None, false);
+        minority::run(cluster, stranded).await;
         world.violations()
     });
     ended.unwrap_or_else(|problem| vec![problem])

@@ -92,7 +92,7 @@ impl EtcdServer {
         let scope = self.scope()?;
         // A renewal that arrives in time counts, however long the quorum takes.
         scope.leases.renew(id);
-        scope.epoch.confirm().await?;
+        scope.epoch.confirm_request().await?;
         Ok(self.prolong(&scope, id).await?.unwrap_or(0))
     }
 
@@ -155,7 +155,7 @@ impl EtcdServer {
         request: api::LeaseTimeToLiveRequest,
     ) -> EtcdResult<api::LeaseTimeToLiveResponse> {
         let scope = self.scope()?;
-        scope.epoch.confirm().await?;
+        scope.epoch.confirm_request().await?;
         let id = request.id;
         let look = |rows: &dyn quorate_etcd::Rows| {
             let Some(lease) = quorate_etcd::lease(rows, id)? else {
@@ -196,7 +196,7 @@ impl EtcdServer {
     /// This replica does not lead, or no quorum confirms it.
     pub async fn lease_leases(&self) -> EtcdResult<api::LeaseLeasesResponse> {
         let scope = self.scope()?;
-        scope.epoch.confirm().await?;
+        scope.epoch.confirm_request().await?;
         let mut leases = self.search(quorate_etcd::leases).await?;
         leases.sort_by_cached_key(|(id, lease)| {
             let remaining = scope.leases.remaining(*id);

@@ -92,7 +92,7 @@ impl EtcdServer {
     /// Why a transaction could not be answered from the rows as they are applied here.
     fn unanswerable(&self, request: &api::TxnRequest) -> EtcdResult<Option<EtcdRefusal>> {
         let machine = self.node.consensus().store().machine();
-        let (rules, counts) = (machine.etcd_rules(), machine.etcd_counts());
+        let (rules, counts) = (machine.etcd_rules(), self.counts());
         let answer = run_blocking(|| {
             self.read(|rows| quorate_etcd::answer_txn(rows, counts, rules, &[], request))
         });

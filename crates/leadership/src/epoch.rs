@@ -16,7 +16,7 @@ use crate::ids::IdAllocator;
 use crate::loops::time::ClockWatch;
 use crate::node::Node;
 use crate::proposer::Proposer;
-use crate::read_barriers::ReadBarriers;
+use crate::read_barriers::{Barrier, ReadBarriers};
 use crate::{downtime, restore};
 
 /// The leader's resources for one term of leadership.
@@ -106,28 +106,34 @@ impl Epoch {
     /// # Errors
     /// The lease has expired, no quorum responds, or leadership was lost.
     pub async fn confirm(&self) -> Result<()> {
-        self.ask_quorum(false).await
+        self.ask_quorum(Barrier::NewRound).await
     }
 
-    /// Like [`confirm`](Self::confirm), for background requests such as heartbeats. It may take a few milliseconds
-    /// longer, so that more requests share one quorum round.
+    /// Like [`confirm`](Self::confirm), but proves only that this replica was the leader after the client sent the
+    /// current request. That is enough for a linearizable response, and a [forwarded](crate::confirmed_by) request
+    /// usually needs no round for it.
+    ///
+    /// # Errors
+    /// See [`confirm`](Self::confirm).
+    pub async fn confirm_request(&self) -> Result<()> {
+        self.ask_quorum(Barrier::Request).await
+    }
+
+    /// Like [`confirm_request`](Self::confirm_request), for background requests such as heartbeats. It may take a few
+    /// milliseconds longer, so that more requests share one quorum round.
     ///
     /// # Errors
     /// See [`confirm`](Self::confirm).
     pub async fn confirm_soon(&self) -> Result<()> {
-        self.ask_quorum(true).await
+        self.ask_quorum(Barrier::BackgroundRequest).await
     }
 
-    async fn ask_quorum(&self, can_wait: bool) -> Result<()> {
+    async fn ask_quorum(&self, kind: Barrier) -> Result<()> {
         self.check_lease()?;
         if planted("lease-alone") || planted("lease-unchecked") {
             return Ok(());
         }
-        if can_wait {
-            self.reader.barrier_soon().await?;
-        } else {
-            self.reader.barrier().await?;
-        }
+        self.reader.barrier(kind).await?;
         self.check_lease()
     }
 

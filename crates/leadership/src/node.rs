@@ -10,7 +10,7 @@ use quorate_meta::{State, Ts};
 use quorate_planted::planted;
 use quorate_replica::Consensus;
 use quorate_replica::clock::Clocks;
-use quorate_rpc::forward::{Leader, LeaderLocation, Leadership, Settled};
+use quorate_rpc::forward::{Confirmation, Leader, LeaderLocation, Leadership, Settled};
 use quorate_runtime::tasks::run_essential;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio_util::sync::CancellationToken;
@@ -22,7 +22,7 @@ use crate::epoch::Epoch;
 use crate::error::{ApiError, Result};
 use crate::lifecycle::{self, Subsystem};
 use crate::proposer::Proposer;
-use crate::read_barriers::ReadBarriers;
+use crate::read_barriers::{Barrier, ReadBarriers};
 use crate::settings::LeadershipSettings;
 use crate::snapshots::SNAPSHOTS_MAX;
 
@@ -228,7 +228,19 @@ impl Node {
         if consistency != Consistency::Linearizable || is_unmarked {
             return Ok(());
         }
-        self.reader.barrier().await
+        self.reader.barrier(Barrier::Request).await
+    }
+
+    /// The log index that the follower that sent `confirmation` must apply before it serves a linearizable read.
+    ///
+    /// # Errors
+    /// This replica is not the leader, or no quorum confirms it.
+    pub async fn read_index(&self, confirmation: Confirmation) -> Result<u64> {
+        if let Some(index) = self.consensus.confirmed_index(confirmation) {
+            return Ok(index);
+        }
+        self.reader.barrier(Barrier::NewRound).await?;
+        Ok(self.applied_index())
     }
 
     /// Locks the state after a [`barrier`](Self::barrier).

@@ -276,12 +276,14 @@ async fn run(
             (proposed_at, bytes_in_flight) = (Instant::now(), bytes_in_flight + bytes);
             in_flight.push(propose_batch(proposing.clone(), next.take()).map(move |()| bytes));
         }
+        let is_waiting = !next.commands.is_empty();
+        proposing.consensus.set_entry_waiting(is_waiting);
         let paced = async move { sleep_until(proposed_at + PACE).await };
         tokio::select! {
             biased;
             () = cancel.cancelled() => return,
             Some(bytes) = in_flight.next() => bytes_in_flight -= bytes,
-            () = paced, if may_pipeline && !next.commands.is_empty() => {}
+            () = paced, if may_pipeline && is_waiting => {}
             more = waiting.recv(), if !next.is_full() => {
                 let Some(more) = more else { return };
                 next.add(more);

@@ -8,6 +8,7 @@ use tokio::sync::{Mutex, mpsc, oneshot};
 use tokio::time::timeout;
 
 use crate::error::{ApiError, Result};
+use crate::forwarded::take_confirmation;
 
 /// The capacity of each queue. Further reads are rejected.
 const WAITING_MAX: usize = 16_384;
@@ -15,6 +16,17 @@ const WAITING_MAX: usize = 16_384;
 const BATCH_DELAY: Duration = Duration::from_millis(10);
 
 type Reader = oneshot::Sender<Result<()>>;
+
+/// What a barrier must prove.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Barrier {
+    /// This replica is the leader at some time after the barrier starts.
+    NewRound,
+    /// This replica is the leader at some time after the client sent the current request.
+    Request,
+    /// The same. A quorum round may start a few milliseconds later, so that more requests share it.
+    BackgroundRequest,
+}
 
 /// One end of both queues. Non-urgent reads have their own queue, so that only the first of them wakes the task.
 #[derive(Clone)]
@@ -40,6 +52,8 @@ fn queues() -> (Queues<mpsc::Sender<Reader>>, Queues<mpsc::Receiver<Reader>>) {
 #[derive(Clone)]
 pub struct ReadBarriers {
     queues: Queues<mpsc::Sender<Reader>>,
+    consensus: Consensus,
+    timeout: Duration,
 }
 
 impl ReadBarriers {
@@ -47,21 +61,29 @@ impl ReadBarriers {
     pub fn new(consensus: Consensus, timeout: Duration) -> Self {
         let (queues, waiting) = queues();
         let waiting = Mutex::new(waiting);
+        let own = consensus.clone();
         tokio::spawn(async move {
-            run_restarting("reader", || run(&consensus, &waiting, timeout)).await;
+            run_restarting("reader", || run(&own, &waiting, timeout)).await;
         });
-        Self { queues }
+        Self {
+            queues,
+            consensus,
+            timeout,
+        }
     }
 
-    /// Waits for a barrier that starts after this function is called. Fails with `Overloaded` if the queue is full.
-    pub async fn barrier(&self) -> Result<()> {
-        wait(&self.queues.now).await
-    }
-
-    /// Like [`barrier`](Self::barrier), for background requests such as heartbeats. The barrier may start a few
-    /// milliseconds later, so that more requests share it.
-    pub async fn barrier_soon(&self) -> Result<()> {
-        wait(&self.queues.soon).await
+    /// Waits for a barrier of this kind. Fails with `Overloaded` if the queue is full.
+    pub async fn barrier(&self, kind: Barrier) -> Result<()> {
+        if kind != Barrier::NewRound
+            && let Some(index) =
+                take_confirmation().and_then(|it| self.consensus.confirmed_index(it))
+        {
+            return Ok(self.consensus.wait_applied(index, self.timeout).await?);
+        }
+        match kind {
+            Barrier::NewRound | Barrier::Request => wait(&self.queues.now).await,
+            Barrier::BackgroundRequest => wait(&self.queues.soon).await,
+        }
     }
 }
 

@@ -1,6 +1,7 @@
 //! This replica's Raft node: proposals, linearizable reads, leadership, membership, and peer RPCs.
 
 mod appends;
+mod confirmation;
 mod election;
 mod fork;
 mod heartbeats;
@@ -35,7 +36,7 @@ use crate::error::{ConsensusError, Result};
 use crate::handover::HandoverReasons;
 use crate::incoming_snapshot::Incoming;
 use crate::machine::MetaMachine;
-use crate::transport::{MemberLinks, ReplicationAcks, SentRequest};
+use crate::transport::{Commits, MemberLinks, ReplicationAcks, SentRequest};
 
 pub use fork::new_epoch_id;
 pub use member_calls::{AppendRequest, IncomingSnapshot, RaftCallError};
@@ -50,6 +51,7 @@ pub struct Consensus {
     store: Opaque<StateStore<MetaMachine>>,
     log: Opaque<LogMonitor>,
     acks: Arc<ReplicationAcks>,
+    commits: Arc<Commits>,
     handovers: Arc<HandoverReasons>,
     links: Arc<dyn MemberLinks>,
     election: Arc<election::Election>,
@@ -104,8 +106,10 @@ impl Consensus {
         if planted("early-reads") {
             return Ok(());
         }
-        let mut server = self.raft.server_metrics();
-        let stopped = async { while server.changed().await.is_ok() {} };
+        let stopped = async {
+            let mut server = self.raft.server_metrics();
+            while server.changed().await.is_ok() {}
+        };
         let problem = tokio::select! {
             biased;
             () = self.store.wait_applied(index) => return Ok(()),
@@ -258,6 +262,11 @@ impl Consensus {
         let waited = self.with_quorum(timeout, writable).await;
         let waited = waited.and_then(|waited| waited.map_err(wait_failure));
         waited.map(drop).map_err(ConsensusError::NotReady)
+    }
+
+    /// Sets whether another proposal waits for those in flight. Its entry then carries their commit index.
+    pub fn set_entry_waiting(&self, is_waiting: bool) {
+        self.commits.set_entry_waiting(is_waiting);
     }
 
     /// Puts an entry into the log and waits until it is applied here.

@@ -41,6 +41,7 @@ use crate::machine::{MetaMachine, SharedHistory};
 use prefixes::KnownPrefixes;
 
 pub use acks::{ReplicationAcks, SentRequest};
+pub(crate) use commits::Commits;
 pub(crate) use history::trailer_of;
 
 /// How long the other side may take to say which part of a snapshot it has.
@@ -170,6 +171,7 @@ pub trait MemberLinks: Send + Sync + 'static {
 pub struct MemberNetwork {
     links: Arc<dyn MemberLinks>,
     acks: Arc<ReplicationAcks>,
+    commits: Arc<Commits>,
     prefixes: Arc<KnownPrefixes>,
     handovers: Arc<HandoverReasons>,
     floor: Arc<watch::Sender<u64>>,
@@ -200,6 +202,7 @@ impl MemberNetwork {
         Self {
             links,
             acks: Arc::default(),
+            commits: Arc::default(),
             prefixes: Arc::default(),
             handovers: Arc::default(),
             floor: Arc::new(watch::Sender::new(0)),
@@ -221,6 +224,10 @@ impl MemberNetwork {
     /// The answers to requests that were sent over it.
     pub fn acks(&self) -> Arc<ReplicationAcks> {
         self.acks.clone()
+    }
+
+    pub(crate) fn commits(&self) -> Arc<Commits> {
+        self.commits.clone()
     }
 
     /// The connections to the other members.
@@ -264,6 +271,7 @@ impl RaftNetworkFactory<TypeConfig> for MemberNetwork {
             target,
             link: self.links.link(target, node),
             acks: self.acks.clone(),
+            commits: self.commits.clone(),
             prefixes: self.prefixes.clone(),
             handovers: self.handovers.clone(),
             floor: self.floor.subscribe(),
@@ -281,6 +289,7 @@ pub struct RaftConnection {
     target: MemberId,
     link: Arc<dyn MemberLink>,
     acks: Arc<ReplicationAcks>,
+    commits: Arc<Commits>,
     prefixes: Arc<KnownPrefixes>,
     handovers: Arc<HandoverReasons>,
     floor: watch::Receiver<u64>,
@@ -446,7 +455,8 @@ impl NetStreamAppend<TypeConfig> for RaftConnection {
             let (target, acks) = (self.target, self.acks.clone());
             let unanswered = Arc::new(Mutex::new(VecDeque::new()));
             let (sending, sent) = (acks.clone(), unanswered.clone());
-            let bodies = commits::with_entries(input).scan(true, move |is_first, request| {
+            let requests = self.commits.clone().piggyback(input);
+            let bodies = requests.scan(true, move |is_first, request| {
                 // Entries before the first request are not needed: the follower has them.
                 if std::mem::take(is_first) {
                     let before = request.prev_log_id.map_or(0, |id| id.index);

@@ -7,7 +7,7 @@ use std::process::{Command, ExitCode, Stdio};
 use std::time::Instant;
 
 use quorate_tests::sim::runner::first_failure;
-use quorate_tests::sim::{Plan, run_copies, run_liveness};
+use quorate_tests::sim::{Plan, run_copies, run_liveness, run_minority};
 
 /// The variable that chooses a bug.
 const CHOSEN: &str = "QUORATE_BUG";
@@ -22,6 +22,7 @@ const SHOWN: usize = 110;
 
 const LIVENESS_BUGS: [&str; 3] = ["endless-transfer", "unchecked-removal", "invited-twice"];
 const COPY_BUGS: [&str; 3] = ["copies-recognized", "forks-unchecked", "unnamed-history"];
+const MINORITY_BUGS: [&str; 2] = ["learner-confirms", "two-of-five"];
 
 /// Every planted bug, and what it does.
 const BUGS: &[(&str, &str)] = &[
@@ -40,6 +41,14 @@ const BUGS: &[(&str, &str)] = &[
     (
         "unconfirmed-reads",
         "a leader reads without asking a quorum",
+    ),
+    (
+        "learner-confirms",
+        "a learner's request confirms the leader",
+    ),
+    (
+        "two-of-five",
+        "one follower's request confirms the leader of five voters",
     ),
     (
         "early-reads",
@@ -154,6 +163,7 @@ fn seek(jobs: usize) -> ExitCode {
     let first = match std::env::var(CHOSEN).as_deref() {
         Ok(bug) if LIVENESS_BUGS.contains(&bug) => first_failing(run_liveness),
         Ok(bug) if COPY_BUGS.contains(&bug) => first_failing(run_copies),
+        Ok(bug) if MINORITY_BUGS.contains(&bug) => first_failing(run_minority),
         _ => None,
     };
     let plans = first.map_or(plans, |at| &plans[at..=at]);

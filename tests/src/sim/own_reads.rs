@@ -69,15 +69,13 @@ pub(super) async fn catch_up(cluster: &Arc<Cluster>, replica: &Subsystems) -> Re
     if leader == own {
         return replica.node.barrier(Linearizable).await;
     }
+    let confirmation = consensus.confirmation();
     let asked = cluster.call(
         Place::Replica(own),
         leader,
         "read index",
         CATCH_UP,
-        |leader| async move {
-            leader.node.barrier(Linearizable).await?;
-            Ok(leader.node.applied_index())
-        },
+        |leader| async move { leader.node.read_index(confirmation).await },
     );
     let index = match asked.await {
         Ok(served) => served.value,

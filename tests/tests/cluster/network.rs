@@ -10,6 +10,7 @@ use serde_json::Value;
 
 use api::cluster_client::ClusterClient;
 use api::kv_client::KvClient;
+use api::lease_client::LeaseClient;
 
 use crate::etcd_members::{Members, NAMES};
 
@@ -60,6 +61,30 @@ async fn listed(members: &Members, member: usize) -> Option<Vec<(String, Vec<Str
     let mut list: Vec<_> = list.map(|it| (it.name, it.client_ur_ls)).collect();
     list.sort();
     Some(list)
+}
+
+#[tokio::test]
+async fn a_followers_request_needs_no_round_from_the_leader() {
+    let (members, relays) = relayed(3, Duration::ZERO).await;
+    let _processes = [0, 1, 2].map(|member| members.start(member, NO_TIMEOUT));
+    let (leader, _) = leader(&members, 0).await;
+    let follower = (leader + 1) % 3;
+    members.put(follower, "connected").await;
+    let mut leases = LeaseClient::new(members.channel(follower));
+    let grant = api::LeaseGrantRequest { id: 7, ttl: 600 };
+    leases.lease_grant(grant).await.unwrap();
+
+    // Each relay carries the connections to its member, so the leader can now only respond.
+    relays[follower].stall();
+    relays[(leader + 2) % 3].stall();
+    let renewal = futures::stream::iter([api::LeaseKeepAliveRequest { id: 7 }]);
+    let renewed = leases.lease_keep_alive(renewal).await.unwrap();
+    let renewed = renewed.into_inner().message().await.unwrap();
+    assert_eq!(renewed.unwrap().ttl, 600);
+    // A renewal has an RPC of its own, and this request is forwarded.
+    let request = api::LeaseTimeToLiveRequest { id: 7, keys: false };
+    let lease = leases.lease_time_to_live(request).await.unwrap();
+    assert_eq!(lease.into_inner().granted_ttl, 600);
 }
 
 #[tokio::test]

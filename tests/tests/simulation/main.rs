@@ -18,7 +18,7 @@ mod suspensions;
 use std::time::Duration;
 
 use quorate_tests::sim::runner::run_all;
-use quorate_tests::sim::{Plan, Report, Sabotage, run, run_copies};
+use quorate_tests::sim::{Plan, Report, Sabotage, run, run_copies, run_minority};
 
 fn number(name: &str) -> Option<u64> {
     let text = std::env::var(name).ok()?;
@@ -131,5 +131,12 @@ fn a_data_node_that_does_not_count_its_rows_is_found() {
 fn copied_and_rolled_back_disks_never_mix_two_histories() {
     for seed in 1..=5 {
         assert_eq!(run_copies(Plan::of(seed)), [""; 0], "seed {seed}");
+    }
+}
+
+#[test]
+fn a_replaced_leader_serves_no_member_that_still_reaches_it() {
+    for seed in 1..=3 {
+        assert_eq!(run_minority(Plan::of(seed)), [""; 0], "seed {seed}");
     }
 }

@@ -65,12 +65,16 @@ impl Coordinator {
             self.ask_root_coord(&scope, named).await?;
         }
         let assigning = self.assign_items(&scope, &request.segment_id_requests);
-        let (assignments, ()) = tokio::try_join!(assigning, scope.confirm())?;
-        if serves_milvus {
+        let assignments = if serves_milvus {
             // The next leader takes all grants for older than the first time that it hears from RootCoord. So this one
-            // must still lead now that they are made.
+            // must still lead after they are made.
+            scope.check_lease()?;
+            let assignments = assigning.await?;
             scope.confirm().await?;
-        }
+            assignments
+        } else {
+            tokio::try_join!(assigning, scope.confirm_request())?.0
+        };
         metrics::ASSIGN_MS.record(metrics::ms(started.elapsed()));
         Ok(AssignSegmentIdResponse {
             seg_id_assignments: assignments,
@@ -248,7 +252,7 @@ impl Coordinator {
             )));
         }
         let scope = self.scope()?;
-        let (first, ()) = tokio::try_join!(scope.alloc_ids(count), scope.confirm())?;
+        let (first, ()) = tokio::try_join!(scope.alloc_ids(count), scope.confirm_request())?;
         Ok(AllocIdResponse { first, count })
     }
 
@@ -267,7 +271,7 @@ impl Coordinator {
             )));
         }
         let scope = self.scope()?;
-        let (first, ()) = tokio::try_join!(scope.clock.alloc(count), scope.confirm())?;
+        let (first, ()) = tokio::try_join!(scope.clock.alloc(count), scope.confirm_request())?;
         Ok(AllocTimestampResponse {
             first: first.0,
             count,

@@ -1,6 +1,7 @@
 //! A TCP relay that delays bytes, to put a slow or broken network between replicas.
 
 use std::net::SocketAddr;
+use std::pin::pin;
 use std::time::Duration;
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -9,6 +10,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
+use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
 /// Pieces that may be delayed at a time in one direction.
@@ -17,6 +19,7 @@ const PIECES_MAX: usize = 4096;
 /// Relays until it is dropped, which closes its connections and refuses new ones.
 pub struct Relay {
     _task: AbortOnDropHandle<()>,
+    stalled: CancellationToken,
 }
 
 impl Relay {
@@ -26,16 +29,31 @@ impl Relay {
     /// `from` is in use.
     pub async fn start(from: SocketAddr, to: SocketAddr, round_trip: Duration) -> Self {
         let listener = TcpListener::bind(from).await.expect("the address is free");
+        let stalled = CancellationToken::new();
+        let stalls = stalled.clone();
         let task = tokio::spawn(async move {
             let mut connections = JoinSet::new();
             while let Ok((client, _)) = listener.accept().await {
                 while connections.try_join_next().is_some() {}
-                connections.spawn(relay(client, to, round_trip / 2));
+                let stalls = stalls.clone();
+                connections.spawn(async move {
+                    let relaying = pin!(relay(client, to, round_trip / 2));
+                    // The future is only borrowed, so its sockets stay open.
+                    if stalls.run_until_cancelled(relaying).await.is_none() {
+                        std::future::pending::<()>().await;
+                    }
+                });
             }
         });
         Self {
             _task: AbortOnDropHandle::new(task),
+            stalled,
         }
+    }
+
+    /// Stops passing bytes on, but keeps accepting connections.
+    pub fn stall(&self) {
+        self.stalled.cancel();
     }
 }
 

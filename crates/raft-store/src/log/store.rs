@@ -103,6 +103,16 @@ impl LogMonitor {
         })
     }
 
+    /// The newest vote, even if it is not synced yet; nothing once the log is closed, and after a write has failed.
+    pub fn vote(&self) -> Option<Vote> {
+        self.tail(|tail| tail.vote.filter(|_| tail.check().is_ok()))?
+    }
+
+    /// The last entry that is known to be committed. No later one is being applied.
+    pub fn committed(&self) -> Option<LogId> {
+        self.tail(|tail| tail.committed)?
+    }
+
     /// The newest vote, while a write is waiting for the disk; nothing at other times, and after a write has failed.
     pub fn vote_while_writing(&self) -> Option<Vote> {
         self.tail(|tail| {

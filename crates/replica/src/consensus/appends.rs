@@ -33,7 +33,8 @@ impl Consensus {
     /// Passes appends to openraft, and responds to them in order.
     ///
     /// openraft responds to a heartbeat only when all earlier entries are synced, so stalled disks would end the
-    /// leader's quorum. A heartbeat that confirms nothing new is therefore acknowledged at once.
+    /// leader's quorum. A heartbeat that confirms nothing new is therefore acknowledged at once. openraft does not see
+    /// it at all unless it has a new commit index.
     pub(super) fn respond_to_appends(
         &self,
         requests: impl Stream<Item = Request> + Send + 'static,
@@ -82,10 +83,13 @@ impl Consensus {
         let is_durable = |(of, last)| of == vote && previous <= last;
         // A member acts on a later vote only after the log has it, so it still follows this leader.
         let is_known = request.entries.is_empty()
-            && self.log.vote_while_writing() == Some(vote)
+            && self.log.vote() == Some(vote)
             && self.acknowledged.lock().is_some_and(is_durable)
             && self.failure().is_none();
-        if !is_known {
+        if is_known && request.leader_commit.min(previous) <= self.log.committed() {
+            return (Source::Known(previous), None);
+        }
+        if !is_known || self.log.vote_while_writing().is_none() {
             return (Source::Raft(vote), Some(request));
         }
         // It still brings the commit index.

@@ -191,6 +191,7 @@ impl Consensus {
         let Some(request) = self.heartbeat_for(term, member) else {
             return member;
         };
+        self.commits.record_sent(&request);
         let sent = self.acks.record_sent(term);
         let response = link.heartbeat(codec::encode_append_request(&request), limit);
         let Ok(Ok(response)) = timeout(limit, response).await else {

@@ -68,6 +68,7 @@ impl Consensus {
             .map_err(|error| StartError::Settings(error.to_string()))?;
         let network = start.network.with_store(&store);
         let (acks, handovers, links) = (network.acks(), network.handovers(), network.links());
+        let commits = network.commits();
         let log = Opaque::new(start.log.monitor());
         let raft = Raft::new(
             start.member_id,
@@ -94,6 +95,7 @@ impl Consensus {
             store: Opaque::new(store),
             log,
             acks,
+            commits,
             handovers,
             links,
             election: Arc::new(Election::new(start.settings, vote)),

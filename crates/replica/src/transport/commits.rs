@@ -1,50 +1,73 @@
-//! Piggybacks the commit index on entries.
+//! Decides how the commit index reaches a follower, whose watchers and readers wait for it.
 //!
-//! openraft sends each new commit index to every follower immediately, which adds 50% more messages for a single entry.
-//! Requests that the leader serves do not wait for those messages, because it responds from its own applied state. A
-//! follower's reads and watchers do wait, so the index is held back only while entries follow each other closely.
+//! It is sent at once, unless the next entry is about to leave and can carry it. Under load, that saves half of the
+//! messages.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use futures::{Stream, StreamExt, stream};
+use futures::{FutureExt, Stream, StreamExt, stream};
 use openraft::raft::AppendEntriesRequest;
 use quorate_raft_store::TypeConfig;
 use tokio::time::{Instant, timeout_at};
 
 type Request = AppendEntriesRequest<TypeConfig>;
 
-/// How long a commit index may be held back.
-const HELD_BACK: Duration = Duration::from_millis(5);
+/// Limits the wait for an entry that was expected, but whose requests were canceled or wait behind a long apply.
+const NEXT_ENTRY_TIMEOUT: Duration = Duration::from_millis(2);
 
-/// The same requests, without empty ones that are soon followed by another, which has the newer commit index. The first
-/// request asks how far the follower's log goes, and is sent at once.
-pub(super) fn with_entries<S>(requests: S) -> impl Stream<Item = Request>
-where
-    S: Stream<Item = Request> + Unpin,
-{
-    // `alone_at`: when the last commit index was ready, if no entries followed it in time.
-    let start = (requests.fuse(), true, None::<Instant>);
-    stream::unfold(start, |(mut requests, is_first, mut alone_at)| async move {
-        let mut request = requests.next().await?;
-        let ready_at = Instant::now();
-        while !is_first && alone_at.is_none() && request.entries.is_empty() {
-            match timeout_at(ready_at + HELD_BACK, requests.next()).await {
-                Ok(Some(next)) => request = next,
-                Ok(None) | Err(_) => break,
+/// What a leader's connections share about the commit index.
+#[derive(Default)]
+pub(crate) struct Commits {
+    highest_sent: AtomicU64,
+    is_entry_waiting: AtomicBool,
+}
+
+impl Commits {
+    /// Sets whether the next entry is ready, and waits only for the entries in flight.
+    pub(crate) fn set_entry_waiting(&self, is_waiting: bool) {
+        self.is_entry_waiting.store(is_waiting, Ordering::Relaxed);
+    }
+
+    /// Records a request before it is sent.
+    pub(crate) fn record_sent(&self, request: &Request) {
+        let index = request.leader_commit.map_or(0, |id| id.index);
+        self.highest_sent.fetch_max(index, Ordering::AcqRel);
+    }
+
+    /// The highest commit index that any member has from this replica.
+    pub(crate) fn highest_sent(&self) -> u64 {
+        self.highest_sent.load(Ordering::Acquire)
+    }
+
+    /// The same requests, without empty ones that another is about to follow. The first request asks how far the
+    /// follower's log goes, and is always sent.
+    pub(super) fn piggyback<S>(self: Arc<Self>, requests: S) -> impl Stream<Item = Request>
+    where
+        S: Stream<Item = Request> + Unpin,
+    {
+        let start = (self, requests.fuse(), true);
+        stream::unfold(start, |(commits, mut requests, is_first)| async move {
+            let mut request = requests.next().await?;
+            let deadline = Instant::now() + NEXT_ENTRY_TIMEOUT;
+            while !is_first && request.entries.is_empty() {
+                let next = match commits.is_entry_waiting.load(Ordering::Relaxed) {
+                    true => timeout_at(deadline, requests.next()).await.ok(),
+                    false => requests.next().now_or_never(),
+                };
+                let Some(Some(next)) = next else { break };
+                request = next;
             }
-        }
-        alone_at = match request.entries.is_empty() && !is_first {
-            true => Some(ready_at),
-            false => alone_at.filter(|at| ready_at >= *at + HELD_BACK),
-        };
-        Some((request, (requests, false, alone_at)))
-    })
+            commits.record_sent(&request);
+            Some((request, (commits, requests, false)))
+        })
+    }
 }
 
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
-    use futures::FutureExt;
     use futures::channel::mpsc;
 
     use super::*;
@@ -57,39 +80,43 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_commit_goes_with_the_next_entries_or_alone_after_a_while() {
+    async fn a_commit_is_sent_at_once_unless_an_entry_is_about_to_carry_it() {
         let (send, requests) = mpsc::unbounded();
-        let mut sent = with_entries(requests).map(|request| told(&request)).boxed();
+        let commits = Arc::new(Commits::default());
+        let sent = commits.clone().piggyback(requests);
+        let mut sent = sent.map(|request| told(&request)).boxed();
         let commit = |last| send.unbounded_send(request(Some(last), None)).unwrap();
+        let append = |last| send.unbounded_send(request(Some(last), Some(last + 1)));
         commit(9);
+        append(9).unwrap();
         assert_eq!(sent.next().now_or_never(), Some(Some((9, 0))), "the first");
-
-        commit(9);
-        assert_eq!(sent.next().now_or_never(), None);
-        send.unbounded_send(request(Some(9), Some(10))).unwrap();
         assert_eq!(sent.next().now_or_never(), Some(Some((9, 1))));
 
-        let since = Instant::now();
-        commit(10);
-        assert_eq!(sent.next().await, Some((10, 0)));
-        assert!(since.elapsed() >= HELD_BACK);
+        // One client that writes as fast as it can.
+        for last in 10..13 {
+            commit(last);
+            assert_eq!(sent.next().now_or_never(), Some(Some((last, 0))));
+            append(last).unwrap();
+            assert_eq!(sent.next().now_or_never(), Some(Some((last, 1))));
+        }
 
-        // Writes are rare now, so waiting would only delay the follower's watchers.
-        let append = |last| send.unbounded_send(request(Some(last), Some(last + 1)));
-        append(10).unwrap();
-        assert_eq!(sent.next().now_or_never(), Some(Some((10, 1))));
-        commit(11);
-        assert_eq!(sent.next().now_or_never(), Some(Some((11, 0))));
+        commit(13);
+        append(13).unwrap();
+        assert_eq!(sent.next().now_or_never(), Some(Some((13, 1))));
 
-        // They follow each other closely again.
-        append(11).unwrap();
-        assert_eq!(sent.next().now_or_never(), Some(Some((11, 1))));
-        commit(12);
+        commits.set_entry_waiting(true);
+        commit(14);
         assert_eq!(sent.next().now_or_never(), None);
+        append(14).unwrap();
+        assert_eq!(sent.next().now_or_never(), Some(Some((14, 1))));
 
-        // Nothing is kept back at the end.
+        // The expected entry never comes.
+        commit(15);
+        assert_eq!(sent.next().await, Some((15, 0)));
+
+        commit(15);
         drop(send);
-        assert_eq!(sent.next().now_or_never(), Some(Some((12, 0))));
+        assert_eq!(sent.next().now_or_never(), Some(Some((15, 0))));
         assert_eq!(sent.next().await, None);
     }
 }

@@ -4,7 +4,8 @@ use http::{HeaderMap, header};
 
 /// Request: the caller wants to be told where the leader is rather than be forwarded.
 pub const REDIRECT: &str = "quorate-redirect";
-/// Request: a follower has forwarded this call already; it must not be forwarded again.
+/// Request: a follower has forwarded this call already; it must not be forwarded again. The value is `1`, or the
+/// follower's ID and term as `MEMBER/TERM`.
 pub const FORWARDED: &str = "quorate-forwarded";
 /// Request: marks a forwarded request on the peer port, and names its cluster, sender and receiver as
 /// `CLUSTER/FROM/TO`. Any other replica rejects it.

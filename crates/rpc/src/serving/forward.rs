@@ -9,6 +9,7 @@
 //! Invariants: a forwarded request is never forwarded again; the rejections made here, and only those, are marked as
 //! having had no effect; every forwarded request has a deadline.
 
+mod confirmation;
 mod connections;
 mod link;
 mod own_answer;
@@ -41,6 +42,7 @@ use crate::serving::request::{deadline_of, parse_timeout, read_body};
 use crate::transport::tls::Caller;
 use own_answer::OwnAnswer;
 
+pub use confirmation::Confirmation;
 pub use link::ForwardLink;
 pub use own_answer::CaughtUp;
 
@@ -100,6 +102,11 @@ pub trait Leadership: Send + Sync {
     /// long, or nobody knows, so the leader must answer.
     fn has_caught_up(&self) -> CatchingUp<'_> {
         Box::pin(std::future::ready(false))
+    }
+
+    /// What this replica sends with a request that it forwards now.
+    fn confirmation(&self) -> Option<Confirmation> {
+        None
     }
 }
 
@@ -163,7 +170,8 @@ impl ForwardLayer {
     ) -> Result<Bytes, Status> {
         let call = Call::to(request.uri().path());
         let (mut head, body) = request.clone().into_parts();
-        let timeout = mark_forwarded(call, Some(caller), &mut head.headers);
+        // These are writes, which their commit confirms.
+        let timeout = mark_forwarded(call, Some(caller), None, &mut head.headers);
         let answer = pin!(async {
             let link = self.shared.links.link(leader).map_err(Failure::Unsent)?;
             link.exchange(call_of(&head, body)).await
@@ -310,7 +318,8 @@ impl Shared {
         let call = Call::to(request.uri().path());
         let caller = request.extensions_mut().remove::<Caller>();
         let headers = request.headers_mut();
-        let timeout = mark_forwarded(call, caller.as_ref(), headers);
+        let confirmation = self.leadership.confirmation();
+        let timeout = mark_forwarded(call, caller.as_ref(), confirmation, headers);
         if call.path.starts_with("/etcdserverpb.KV/") {
             headers.insert(
                 crate::protocol::headers::APPLIED,
@@ -374,9 +383,14 @@ fn named_member(call: &Call, headers: &HeaderMap) -> Option<Leader> {
 }
 
 /// Marks a call as forwarded, and says whom it is made for. Returns how long its answer may take.
-fn mark_forwarded(call: &Call, caller: Option<&Caller>, headers: &mut HeaderMap) -> Duration {
+fn mark_forwarded(
+    call: &Call,
+    caller: Option<&Caller>,
+    confirmation: Option<Confirmation>,
+    headers: &mut HeaderMap,
+) -> Duration {
     call_origin::set_origin(headers, caller);
-    headers.insert(headers::FORWARDED, HeaderValue::from_static("1"));
+    headers.insert(headers::FORWARDED, Confirmation::to_header(confirmation));
     // The connection sets its own authority; this header named this replica.
     headers.remove(http::header::HOST);
     // Only the link may bind a request to a member.

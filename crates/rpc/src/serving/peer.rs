@@ -179,9 +179,15 @@ impl PeerLink {
     }
 
     /// Asks the leader for the log index to apply here before reading what was acknowledged before this call.
-    pub async fn read_index(&self, timeout: Duration) -> Result<ReadIndexResponse, Status> {
+    /// `term` is that of this replica's [`Confirmation`](crate::forward::Confirmation).
+    pub async fn read_index(
+        &self,
+        term: u64,
+        timeout: Duration,
+    ) -> Result<ReadIndexResponse, Status> {
         let request = ReadIndexRequest {
             route: Some(self.0.route.clone()),
+            term,
         };
         let mut client = self.0.questions.clone();
         let answer = client.read_index(with_timeout(request, timeout));
@@ -189,11 +195,17 @@ impl PeerLink {
     }
 
     /// Has the leader renew a lease of the store behind etcd's API. Returns the seconds until it ends, 0 = there is no
-    /// such lease.
-    pub async fn renew_lease(&self, lease_id: i64, timeout: Duration) -> Result<i64, Status> {
+    /// such lease. `term` is as in [`read_index`](Self::read_index).
+    pub async fn renew_lease(
+        &self,
+        lease_id: i64,
+        term: u64,
+        timeout: Duration,
+    ) -> Result<i64, Status> {
         let request = RenewLeaseRequest {
             route: Some(self.0.route.clone()),
             lease_id,
+            term,
         };
         let mut client = self.0.questions.clone();
         let answer = client.renew_lease(with_timeout(request, timeout));

@@ -1,12 +1,13 @@
-//! Attaches a [`Consistency`] to each read that a follower serves, and marks a stale response with its age.
+//! Attaches a [`Consistency`] to each read that a follower serves, and marks a stale response with its age. On the
+//! leader, gives a handler the [`Confirmation`] that came with its request.
 
 use std::sync::Arc;
 
 use futures::TryFutureExt;
 use http::Request;
-use quorate_leadership::Consistency;
+use quorate_leadership::{Consistency, confirmed_by};
 use quorate_rpc::Staleness;
-use quorate_rpc::forward::CaughtUp;
+use quorate_rpc::forward::{CaughtUp, Confirmation};
 use quorate_rpc::middleware::{Handling, HttpService, Middleware, defer, pass};
 use quorate_rpc::stale::FromMemory;
 use tonic::body::Body;
@@ -22,13 +23,17 @@ quorate_rpc::impl_layer!(ConsistencyLayer);
 
 impl Middleware for ConsistencyLayer {
     fn call<S: HttpService>(&self, inner: &mut S, mut request: Request<Body>) -> Handling<S> {
+        let confirmation = Confirmation::of_request(request.extensions(), request.headers());
         let extensions = request.extensions_mut();
         if extensions.get::<CaughtUp>().is_some() {
             extensions.insert(Consistency::CaughtUp);
             return pass(inner, request);
         }
         let Some(replica) = extensions.get::<FromMemory>().and(self.0.replica()) else {
-            return pass(inner, request);
+            return match confirmation {
+                Some(confirmation) => defer(confirmed_by(confirmation, inner.call(request))),
+                None => pass(inner, request),
+            };
         };
         // Measured before the state is read, so that the response is never staler than it claims.
         let stale = Staleness {

@@ -8,12 +8,14 @@ use std::sync::{Arc, OnceLock};
 use bytes::Bytes;
 use futures::stream::BoxStream;
 use futures::{Stream, StreamExt};
+use quorate_leadership::confirmed_by;
 use quorate_meta::feature;
 use quorate_planted::planted;
 use quorate_raft_store::MemberId;
 use quorate_replica::consensus::{AppendRequest, RaftCallError};
 use quorate_replica::links::RepeatedLog;
 use quorate_replica::transport::CallKind;
+use quorate_rpc::forward::Confirmation;
 use quorate_rpc::peer::{PeerCall, Route};
 use quorate_rpc::proto::quorate::peer::peer_server::Peer;
 use quorate_rpc::proto::quorate::peer::{
@@ -168,6 +170,11 @@ fn check_route(route: Option<&Route>, replica: &Replica) -> Result<(), Status> {
         )));
     }
     Ok(())
+}
+
+fn confirmation(route: Option<Route>, term: u64) -> Confirmation {
+    let member = route.map_or(0, |route| route.from);
+    Confirmation { member, term }
 }
 
 fn raft_status(error: RaftCallError) -> Status {
@@ -415,8 +422,9 @@ impl Peer for PeerService {
         &self,
         request: Request<ReadIndexRequest>,
     ) -> Result<Response<ReadIndexResponse>, Status> {
-        let replica = self.addressee(request.into_inner().route.as_ref())?;
-        let response = leader_requests::read_index(replica).await?;
+        let ReadIndexRequest { route, term } = request.into_inner();
+        let replica = self.addressee(route.as_ref())?;
+        let response = leader_requests::read_index(replica, confirmation(route, term)).await?;
         Ok(Response::new(response))
     }
 
@@ -428,6 +436,7 @@ impl Peer for PeerService {
         let replica = self.addressee(request.route.as_ref())?;
         let (replica, id) = (replica.clone(), request.lease_id);
         let renewing = async move { leader_requests::renew_lease(&replica, id).await };
+        let renewing = confirmed_by(confirmation(request.route, request.term), renewing);
         let ttl_seconds = self.off_raft(renewing).await??;
         Ok(Response::new(RenewLeaseResponse { ttl_seconds }))
     }

@@ -9,7 +9,7 @@ use quorate_meta::feature;
 use quorate_raft_store::{DataDir, DataDirIdentity, MemberId};
 use quorate_replica::Timing;
 use quorate_rpc::channel::ChannelOptions;
-use quorate_rpc::forward::{CatchingUp, LeaderLocation, Leadership, Settled};
+use quorate_rpc::forward::{CatchingUp, Confirmation, LeaderLocation, Leadership, Settled};
 use quorate_rpc::proto::quorate::peer::{JoinRequest, RestoreRecord};
 use quorate_rpc::status;
 use quorate_runtime::Opaque;
@@ -509,6 +509,10 @@ impl Leadership for Host {
             Some(silence) if silence > self.timing().election_max * 2 => silence,
             _ => Duration::ZERO,
         }
+    }
+
+    fn confirmation(&self) -> Option<Confirmation> {
+        Some(self.replica()?.consensus().confirmation())
     }
 
     fn has_caught_up(&self) -> CatchingUp<'_> {

@@ -7,12 +7,11 @@ use quorate_etcd::Candidate;
 use quorate_etcd::api::LeaseRevokeRequest;
 use quorate_etcd::log::{NoSpace, SetAlarm};
 use quorate_etcd_server::EtcdError;
-use quorate_leadership::Consistency::Linearizable;
 use quorate_raft_store::MemberId;
 use quorate_rpc::PeerLink;
 use quorate_rpc::answer_wait;
 use quorate_rpc::etcd::{PATIENCE, retry_pause};
-use quorate_rpc::forward::{LeaderLocation, Leadership};
+use quorate_rpc::forward::{Confirmation, LeaderLocation, Leadership};
 use quorate_rpc::proto::quorate::peer::{ReadIndexResponse, WithdrawRequest};
 use quorate_rpc::status::not_applied;
 use tokio::time::{Instant, sleep, timeout_at};
@@ -21,11 +20,13 @@ use tonic::{Code, Status};
 use super::Replica;
 
 /// Confirms that this replica leads. Returns the index that a follower must apply before it serves a linearizable read.
-pub(crate) async fn read_index(replica: &Replica) -> Result<ReadIndexResponse, Status> {
-    let confirmed = replica.node().barrier(Linearizable).await;
-    confirmed.map_err(|error| EtcdError::from(error).to_grpc())?;
+pub(crate) async fn read_index(
+    replica: &Replica,
+    confirmation: Confirmation,
+) -> Result<ReadIndexResponse, Status> {
+    let index = replica.node().read_index(confirmation).await;
     Ok(ReadIndexResponse {
-        index: replica.node().applied_index(),
+        index: index.map_err(|error| EtcdError::from(error).to_grpc())?,
         milvus_paths: replica.coordinator().milvus_paths(),
     })
 }
@@ -60,8 +61,13 @@ pub(crate) trait LeaderRequest: Copy + Send + Sync {
     /// Executes the request on this replica, which is the leader.
     async fn execute_locally(self, replica: &Replica) -> Result<Self::Response, Status>;
 
-    /// Sends the request to the leader, which is another replica.
-    async fn send(self, leader: &PeerLink, timeout: Duration) -> Result<Self::Response, Status>;
+    /// Sends the request to the leader, which is another replica. `term` is that of this replica's [`Confirmation`].
+    async fn send(
+        self,
+        leader: &PeerLink,
+        term: u64,
+        timeout: Duration,
+    ) -> Result<Self::Response, Status>;
 }
 
 /// Requests the index that a follower must apply before it serves a linearizable read.
@@ -73,11 +79,16 @@ impl LeaderRequest for ReadIndex {
     type Response = ReadIndexResponse;
 
     async fn execute_locally(self, replica: &Replica) -> Result<ReadIndexResponse, Status> {
-        read_index(replica).await
+        read_index(replica, replica.consensus().confirmation()).await
     }
 
-    async fn send(self, leader: &PeerLink, timeout: Duration) -> Result<ReadIndexResponse, Status> {
-        leader.read_index(timeout).await
+    async fn send(
+        self,
+        leader: &PeerLink,
+        term: u64,
+        timeout: Duration,
+    ) -> Result<ReadIndexResponse, Status> {
+        leader.read_index(term, timeout).await
     }
 }
 
@@ -93,8 +104,8 @@ impl LeaderRequest for RenewLease {
         renew_lease(replica, self.0).await
     }
 
-    async fn send(self, leader: &PeerLink, timeout: Duration) -> Result<i64, Status> {
-        leader.renew_lease(self.0, timeout).await
+    async fn send(self, leader: &PeerLink, term: u64, timeout: Duration) -> Result<i64, Status> {
+        leader.renew_lease(self.0, term, timeout).await
     }
 }
 
@@ -106,7 +117,7 @@ impl LeaderRequest for &WithdrawRequest {
         withdraw(replica, self.clone()).await
     }
 
-    async fn send(self, leader: &PeerLink, timeout: Duration) -> Result<(), Status> {
+    async fn send(self, leader: &PeerLink, _: u64, timeout: Duration) -> Result<(), Status> {
         leader.withdraw(self.clone(), timeout).await
     }
 }
@@ -127,7 +138,7 @@ impl LeaderRequest for SetNoSpace {
             .map_err(|error| error.to_grpc())
     }
 
-    async fn send(self, leader: &PeerLink, timeout: Duration) -> Result<(), Status> {
+    async fn send(self, leader: &PeerLink, _: u64, timeout: Duration) -> Result<(), Status> {
         leader
             .set_alarm(
                 SetAlarm {
@@ -206,7 +217,8 @@ impl Replica {
             LeaderLocation::There(leader) => self.links().connected(MemberId(leader.id))?,
         };
         let timeout = until.saturating_duration_since(Instant::now());
-        let sent = pin!(request.send(&link, timeout));
+        let term = self.consensus().confirmation().term;
+        let sent = pin!(request.send(&link, term, timeout));
         let response =
             answer_wait::wait_for_answer(timeout, || self.node().leader() == leader, sent).await;
         response

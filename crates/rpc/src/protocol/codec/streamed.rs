@@ -26,10 +26,9 @@ pub fn streamed_response<T: Default>(
     first: Bytes,
     rest: BoxStream<'static, Result<Bytes, Status>>,
 ) -> Response<T> {
-    let mut begin = BytesMut::with_capacity(5 + first.len());
-    begin.put_u8(0);
-    begin.put_u32(u32::try_from(length).unwrap_or(u32::MAX));
-    begin.put_slice(&first);
+    let mut prefix = BytesMut::with_capacity(5);
+    prefix.put_u8(0);
+    prefix.put_u32(u32::try_from(length).unwrap_or(u32::MAX));
     let missing = length.checked_sub(first.len());
     let frames = stream::unfold(Some((rest, missing)), |state| async move {
         let (mut rest, missing) = state?;
@@ -46,7 +45,8 @@ pub fn streamed_response<T: Default>(
         let added = status.add_header(&mut trailers);
         Some((added.map(|()| Frame::trailers(trailers)), None))
     });
-    let frames = stream::iter([Ok(Frame::data(begin.freeze()))]).chain(frames);
+    let frames =
+        stream::iter([prefix.freeze(), first].map(|part| Ok(Frame::data(part)))).chain(frames);
     let body = Body::new(StreamBody::new(frames));
     let mut response = Response::new(T::default());
     let streamed = Streamed(Arc::new(Mutex::new(Some(body))));

@@ -280,8 +280,8 @@ bench-milvus: lab ## measure how long Milvus with 200,000 segments waits for its
 bench-scale: lab ## fill three replicas with a million segments, and measure memory, restart and snapshot: SEGMENTS=10000,100000
 	@$(LAB) bench scale $(if $(SEGMENTS),--segments $(SEGMENTS))
 
-bench-etcd: lab ## benchmark the etcd API, alternating with etcd; KEYS=1000000 measures memory, restart and snapshot with that many keys; AUTH=1 the cost of authentication; DELETIONS=1 latency during a large deletion; CHURN=40 memory over that many minutes; SEGMENTS=800000 Milvus's startup listing, and the doctor
-	@etcd=$$(scripts/etcd.sh $(TARGET)) && $(LAB) bench etcd --etcd "$$etcd" $(if $(KEYS),--keys $(KEYS)) $(if $(AUTH),--auth) $(if $(DELETIONS),--deletions) $(if $(CHURN),--churn $(CHURN)) $(if $(SEGMENTS),--segments $(SEGMENTS))
+bench-etcd: lab ## benchmark the etcd API over mTLS, alternating with etcd 3.7, which needs Go (or RELEASE=3.5, ETCD=…/etcd); KEYS=1000000 measures memory, restart and snapshot with that many keys; AUTH=1 the cost of authentication; DELETIONS=1 latency during a large deletion; CHURN=40 memory over that many minutes; SEGMENTS=800000 Milvus's startup listing, and the doctor
+	@etcd=$(or $(ETCD),$$(scripts/etcd.sh $(TARGET) etcd $(or $(RELEASE),3.7))) && $(LAB) bench etcd --etcd "$$etcd" $(if $(KEYS),--keys $(KEYS)) $(if $(AUTH),--auth) $(if $(DELETIONS),--deletions) $(if $(CHURN),--churn $(CHURN)) $(if $(SEGMENTS),--segments $(SEGMENTS))
 
 bench-large: lab ## fill three replicas with 10 GB, and measure updates, listings, restart, replacement, snapshot and restore: OPTIONS="--gigabytes 32 --replicas 1"
 	@$(LAB) bench large $(OPTIONS)

@@ -7,11 +7,13 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
+use quorate_rpc::proto::etcd::RangeRequest;
+use quorate_rpc::proto::etcd::kv_client::KvClient;
 
 use super::clients::{Clients, Habits};
 use super::system::{Layout, System};
 use super::{Place, Places, block_on};
-use crate::product::Product;
+use crate::product::{Product, channel};
 use crate::run::duration;
 use crate::stall::Stall;
 use crate::summary::{median, seconds};
@@ -34,7 +36,7 @@ const LIGHT: Habits = Habits {
 const WARM_UP: Duration = Duration::from_secs(3);
 /// Time in which throughput is measured.
 const WINDOW: Duration = Duration::from_secs(10);
-/// Lone puts, and pings, of which the median is taken.
+/// Lone puts, gets and pings, of which the median is taken.
 const SAMPLES: usize = 50;
 const PUT_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -153,6 +155,19 @@ async fn speed(system: &System) -> Result<Speed> {
         put().await.context("a lone put")?;
         puts.push(started.elapsed());
     }
+    let mut follower = KvClient::new(channel(&addresses[(leader + 1) % addresses.len()])?);
+    let mut gets = Vec::new();
+    for _ in 0..SAMPLES {
+        let request = RangeRequest {
+            key: "lone".into(),
+            ..RangeRequest::default()
+        };
+        let started = Instant::now();
+        let got = tokio::time::timeout(PUT_TIMEOUT, follower.range(request)).await;
+        got.context("a lone get")?.context("a lone get")?;
+        gets.push(started.elapsed());
+    }
+    gets.sort_unstable();
     pings.sort_unstable();
     puts.sort_unstable();
 
@@ -168,6 +183,7 @@ async fn speed(system: &System) -> Result<Speed> {
     Ok(Speed {
         ping: median(&pings),
         put: median(&puts),
+        get: median(&gets),
         puts_per_second: writes as f64 / window.as_secs_f64(),
     })
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::product::Product;
 
-/// What a lone put may take beyond one round trip.
+/// What a lone put or get may take beyond one round trip.
 const OVERHEAD_MAX: Duration = Duration::from_millis(15);
 
 /// How fast a cluster is.
@@ -15,6 +15,8 @@ pub(super) struct Speed {
     pub(super) ping: Duration,
     /// The median latency of a lone put at the leader.
     pub(super) put: Duration,
+    /// The same of a linearizable get at a follower.
+    pub(super) get: Duration,
     pub(super) puts_per_second: f64,
 }
 
@@ -23,11 +25,12 @@ impl fmt::Display for Speed {
         let Self {
             ping,
             put,
+            get,
             puts_per_second,
         } = self;
         write!(
             f,
-            "ping {ping:.1?}, lone put {put:.1?}, {puts_per_second:.0} puts a second"
+            "ping {ping:.1?}, lone put {put:.1?}, lone get {get:.1?}, {puts_per_second:.0} puts a second"
         )
     }
 }
@@ -53,15 +56,16 @@ pub(super) fn table(outcomes: &[Outcome]) -> String {
                    elections,
                }: Outcome| {
         format!(
-            "| {round_trip:?} | {} | {:.1?} | {:.1?} | {:.0} | {elections} |\n",
+            "| {round_trip:?} | {} | {:.1?} | {:.1?} | {:.1?} | {:.0} | {elections} |\n",
             product.name(),
             speed.ping,
             speed.put,
+            speed.get,
             speed.puts_per_second
         )
     };
-    let head = "| Round trip | Product | Measured | Lone put | Puts a second | Elections |\n\
-                | --- | --- | --- | --- | --- | --- |\n";
+    let head = "| Round trip | Product | Measured | Lone put | Lone get | Puts a second | Elections |\n\
+                | --- | --- | --- | --- | --- | --- | --- |\n";
     head.to_owned() + &outcomes.into_iter().map(row).collect::<String>()
 }
 
@@ -74,15 +78,18 @@ pub(super) fn missed(outcomes: &[Outcome]) -> Vec<String> {
         let Speed {
             ping,
             put,
+            get,
             puts_per_second,
         } = ours.speed;
         if ours.elections > 0 {
             miss(format!("the term changed {} times", ours.elections));
         }
-        if put > ping + OVERHEAD_MAX {
-            miss(format!(
-                "a put takes {put:.1?}, more than {ping:.1?} plus {OVERHEAD_MAX:?}"
-            ));
+        for (request, took) in [("put", put), ("get", get)] {
+            if took > ping + OVERHEAD_MAX {
+                miss(format!(
+                    "a {request} takes {took:.1?}, more than {ping:.1?} plus {OVERHEAD_MAX:?}"
+                ));
+            }
         }
         let etcd = of(Product::Etcd).find(|etcd| etcd.round_trip == ours.round_trip);
         if let Some(theirs) = etcd.map(|etcd| etcd.speed.puts_per_second)
@@ -104,6 +111,7 @@ mod tests {
         let speed = Speed {
             ping: Duration::from_millis(102),
             put: Duration::from_millis(put_ms),
+            get: Duration::from_millis(105),
             puts_per_second,
         };
         Outcome {

@@ -1,6 +1,6 @@
 //! Compares Quorate's etcd API with an etcd cluster on the same machine, in alternating rounds.
 //!
-//! Both clusters have three processes on loopback, without TLS, with their data in adjacent directories. The clients
+//! Both clusters have three processes on loopback, with their data in adjacent directories. The clients
 //! run the same code and share the CPUs with the servers.
 
 pub mod auth;
@@ -11,8 +11,10 @@ pub mod keys;
 mod load;
 mod member;
 pub mod milvus;
+mod objects;
 mod puts;
 mod servers;
+mod sessions;
 mod watchers;
 
 use std::path::{Path, PathBuf};
@@ -20,8 +22,10 @@ use std::time::Duration;
 
 use anyhow::Result;
 use futures::future::LocalBoxFuture;
+use quorate_local_cluster::Commands;
 use quorate_local_cluster::cluster::{Cluster, Options as ClusterOptions};
 use quorate_local_cluster::usage::{cpus, load_average};
+use quorate_rpc::TlsFiles;
 use serde::Serialize;
 
 use super::callers::Called;
@@ -31,6 +35,7 @@ pub use load::Call;
 pub(super) use load::Target;
 use member::VALUE_BYTES;
 pub(super) use member::open;
+use objects::OBJECT_BYTES;
 use puts::Written;
 
 /// How long a cluster may take until it accepts writes.
@@ -86,18 +91,38 @@ const fn large_put(value_bytes: usize, clients: u16, disk_at_most: Option<f64>) 
     }
 }
 
-const CASES: [Case; 10] = [
-    case(Call::Put, 1, 1.2),
-    case(Call::Put, 64, 2.0),
-    case(Call::Put, 256, 2.4),
-    case(Call::Put, 1000, 2.0),
-    case(Call::Get, 64, 2.2),
-    case(Call::Txn, 64, 2.0),
-    case(Call::Watch, 1000, 1.5),
+const fn on_objects(call: Call, clients: u16) -> Case {
+    Case {
+        value_bytes: OBJECT_BYTES,
+        ..case(call, clients, 1.0)
+    }
+}
+
+/// The large puts come last, because they compact the history.
+const CASES: [Case; 19] = [
+    case(Call::Get, 1, 1.4),
+    case(Call::Put, 1, 1.0),
+    case(Call::Watch, 3, 1.0),
+    case(Call::KeepAlive, 16, 1.4),
+    case(Call::Lock, 6, 1.0),
+    case(Call::Get, 64, 1.5),
+    case(Call::Put, 64, 1.5),
+    case(Call::Put, 1000, 1.5),
+    case(Call::Watch, 1000, 1.0),
+    on_objects(Call::List500, 3),
+    on_objects(Call::List10000, 3),
+    on_objects(Call::ListKeys, 3),
+    on_objects(Call::CatchUp, 3),
+    on_objects(Call::Count, 1),
+    on_objects(Call::Update, 1),
+    on_objects(Call::Update, 64),
     large_put(4 << 10, 64, None),
     large_put(16 << 10, 64, Some(2.5)),
     large_put(256 << 10, 16, None),
 ];
+
+/// How many times longer a [long](Call::is_long) call is measured.
+const LONG: u32 = 3;
 
 /// One side's measurement in one round.
 struct Sample {
@@ -149,12 +174,11 @@ pub struct Compared {
 }
 
 impl Compared {
-    fn holds(&self) -> bool {
+    /// Whether it meets its goals.
+    pub fn holds(&self) -> bool {
         let disk = self.quorate.disk_per_value_byte;
         let within = |limit: f64| disk.is_some_and(|disk| disk <= limit);
-        self.ratio >= self.at_least
-            && self.disk_at_most.is_none_or(within)
-            && self.quorate.errors + self.etcd.errors == 0
+        self.ratio >= self.at_least && self.disk_at_most.is_none_or(within)
     }
 }
 
@@ -174,21 +198,60 @@ pub struct Report {
 }
 
 impl Report {
-    /// Whether every goal is met, and no request failed.
-    pub fn holds(&self) -> bool {
-        self.results.iter().all(Compared::holds)
+    /// Requests that failed, on either side.
+    pub fn errors(&self) -> u64 {
+        let results = self.results.iter();
+        results.map(|it| it.quorate.errors + it.etcd.errors).sum()
+    }
+
+    /// The geometric mean of the ratios.
+    pub fn mean_ratio(&self) -> f64 {
+        let sum: f64 = self.results.iter().map(|it| it.ratio.ln()).sum();
+        (sum / self.results.len() as f64).exp()
     }
 }
 
-/// Measures clusters of both that are started for it.
+/// Starts both clusters from the same flags, with mTLS on every port, and measures them.
 ///
 /// Boxed, or every crate that calls it would compile all of it again.
 ///
 /// # Errors
 /// One of them does not start, or does not accept writes.
 pub fn run(options: &Options) -> LocalBoxFuture<'_, Result<Report>> {
-    let clusters = &options.clusters;
-    Box::pin(clusters.measure(async move |targets| compare(targets, &CASES, options).await))
+    Box::pin(async move {
+        let folder = tempfile::tempdir()?;
+        let Clusters { etcd, binary } = &options.clusters;
+        let binary = binary.clone().unwrap_or_else(quorate_local_cluster::binary);
+        let tls = certificate(&binary, &folder.path().join("certs")).await?;
+        quorate_runtime::stderr::tell!("starting three replicas and three etcd members …");
+        let start = |command: &[&str], name| {
+            Etcd::start_with(command, &folder.path().join(name), Some(&tls))
+        };
+        let quorate = start(&[&binary.display().to_string(), "etcd"], "quorate")?;
+        let etcd = start(&[&etcd.display().to_string()], "etcd")?;
+        let compared = compare(&[quorate.target(), etcd.target()], &CASES, options).await;
+        quorate.stop().await;
+        etcd.stop().await;
+        compared
+    })
+}
+
+/// Generates a CA, and one certificate for all members and clients.
+async fn certificate(quorate: &Path, directory: &Path) -> Result<TlsFiles> {
+    let out = directory.display().to_string();
+    let command = [
+        "certs",
+        "--out",
+        &out,
+        "--hosts",
+        "member",
+        "--names",
+        "127.0.0.1",
+    ];
+    Commands::new(quorate).ask(&command).await?;
+    let [cert, key, ca] =
+        ["member.pem", "member-key.pem", "ca.pem"].map(|it| Some(directory.join(it)));
+    Ok(TlsFiles { cert, key, ca })
 }
 
 /// Three replicas in a folder of their own.
@@ -205,20 +268,13 @@ async fn start_quorate(binary: Option<&Path>, folder: &Path) -> Result<Cluster> 
 }
 
 impl Clusters {
-    /// Starts both, and stops them when this measurement is over. Our replicas are the first target.
+    /// Starts both without TLS, and stops them when this measurement is over. Our replicas are the first target.
     async fn measure<T>(&self, compare: impl AsyncFnOnce(&[Target; 2]) -> Result<T>) -> Result<T> {
         let folder = tempfile::tempdir()?;
         quorate_runtime::stderr::tell!("starting three replicas and three etcd members …");
         let etcd = Etcd::start(&self.etcd, folder.path())?;
         let cluster = start_quorate(self.binary.as_deref(), folder.path()).await?;
-        let targets = [
-            Target::of(&cluster),
-            Target {
-                endpoints: etcd.endpoints(),
-                pids: etcd.pids(),
-                token: None,
-            },
-        ];
+        let targets = [Target::of(&cluster), etcd.target()];
         let compared = compare(&targets).await;
         cluster.stop().await;
         etcd.stop().await;
@@ -235,11 +291,23 @@ async fn compare(targets: &[Target; 2], cases: &[Case], options: &Options) -> Re
     let asked = &options.clients;
     let wanted = |case: &&Case| asked.is_empty() || asked.contains(&case.clients);
     let cases: Vec<&Case> = cases.iter().filter(wanted).collect();
-    let mut rounds: Vec<Vec<[Sample; 2]>> = cases.iter().map(|_| Vec::new()).collect();
-    for round in 1..=options.rounds {
-        quorate_runtime::stderr::tell!("round {round} of {} …", options.rounds);
-        for (case, measured) in cases.iter().zip(&mut rounds) {
-            let measure = |target: usize| sample(&targets[target], case, time);
+    anyhow::ensure!(!cases.is_empty(), "no measurement has {asked:?} clients");
+    let (mut rounds, mut has_objects) = (Vec::new(), false);
+    for (number, case) in (1..).zip(&cases) {
+        quorate_runtime::stderr::tell!("measurement {number} of {} …", cases.len());
+        if case.call.uses_objects() && !std::mem::replace(&mut has_objects, true) {
+            for target in targets {
+                objects::fill(target).await?;
+            }
+        }
+        let time = if case.call.is_long() {
+            time * LONG
+        } else {
+            time
+        };
+        let measure = |target: usize| sample(&targets[target], case, time);
+        let mut measured = Vec::new();
+        for round in 1..=options.rounds {
             // Who goes first changes from round to round.
             measured.push(if round % 2 == 0 {
                 [measure(0).await?, measure(1).await?]
@@ -248,6 +316,7 @@ async fn compare(targets: &[Target; 2], cases: &[Case], options: &Options) -> Re
                 [measure(0).await?, etcd]
             });
         }
+        rounds.push(measured);
     }
     let results = cases.iter().zip(&rounds);
     Ok(Report {

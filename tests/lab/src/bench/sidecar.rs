@@ -111,11 +111,7 @@ async fn measure(cluster: &Cluster, options: &Options) -> Result<Report> {
         log: cluster.folder().join("sidecar.log"),
     })?;
     let pid = sidecar.pid().context("the sidecar has exited")?;
-    let target = Target {
-        endpoints: vec![address.clone()],
-        pids: vec![pid],
-        token: None,
-    };
+    let target = Target::new(vec![address.clone()], vec![pid]);
     target.prepare(START_TIMEOUT).await?;
 
     tell!("one client, alternating between the leader and the sidecar …");

@@ -1,4 +1,4 @@
-//! A cluster of etcd as people run it by default: three processes on loopback, without TLS.
+//! Three processes on loopback that start from etcd's flags, with its defaults.
 
 use std::fs::File;
 use std::net::TcpListener;
@@ -6,7 +6,10 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
 use anyhow::{Context, Result};
+use quorate_rpc::{ClientTls, TlsFiles};
 use tokio::process::{Child, Command};
+
+use super::load::Target;
 
 const MEMBERS: usize = 3;
 
@@ -14,6 +17,7 @@ const MEMBERS: usize = 3;
 pub(super) struct Etcd {
     members: Vec<Member>,
     endpoints: Vec<String>,
+    tls: Option<ClientTls>,
 }
 
 struct Member {
@@ -23,26 +27,33 @@ struct Member {
 }
 
 impl Etcd {
-    /// Starts the members; they have no leader yet.
+    /// Starts the members without TLS; they have no leader yet.
     pub(super) fn start(binary: &Path, folder: &Path) -> Result<Self> {
+        Self::start_with(&[&binary.display().to_string()], folder, None)
+    }
+
+    /// Starts the members from `command`. With `tls`, all of them and their clients use that certificate, for mTLS.
+    pub(super) fn start_with(
+        command: &[&str],
+        folder: &Path,
+        tls: Option<&TlsFiles>,
+    ) -> Result<Self> {
+        std::fs::create_dir_all(folder)?;
+        let scheme = if tls.is_some() { "https" } else { "http" };
         let ports = free_ports(2 * MEMBERS)?;
         let (clients, peers) = ports.split_at(MEMBERS);
         let cluster: Vec<String> = peers
             .iter()
             .enumerate()
-            .map(|(number, peer)| format!("etcd-{number}=http://{peer}"))
+            .map(|(number, peer)| format!("etcd-{number}={scheme}://{peer}"))
             .collect();
         let cluster = cluster.join(",");
         let mut members = Vec::new();
         for (number, (client, peer)) in clients.iter().zip(peers).enumerate() {
             let name = format!("etcd-{number}");
-            let (client, peer) = (format!("http://{client}"), format!("http://{peer}"));
+            let (client, peer) = (format!("{scheme}://{client}"), format!("{scheme}://{peer}"));
             let (data, log) = (folder.join(&name), folder.join(format!("{name}.log")));
             let args = [
-                // A member must not outlive this process, however that ends.
-                "--pdeathsig",
-                "KILL",
-                &binary.display().to_string(),
                 "--name",
                 &name,
                 "--data-dir",
@@ -64,7 +75,8 @@ impl Etcd {
                 "--log-level",
                 "warn",
             ];
-            let args = args.map(str::to_owned).to_vec();
+            let args = command.iter().chain(&args).map(|arg| (*arg).to_owned());
+            let args: Vec<String> = args.chain(tls.into_iter().flat_map(tls_flags)).collect();
             members.push(Member {
                 process: start(&args, &log)?,
                 args,
@@ -74,6 +86,7 @@ impl Etcd {
         Ok(Self {
             members,
             endpoints: clients.to_vec(),
+            tls: tls.map(ClientTls::from_files).transpose()?,
         })
     }
 
@@ -82,10 +95,13 @@ impl Etcd {
         self.endpoints.clone()
     }
 
-    /// Their process ids.
-    pub(super) fn pids(&self) -> Vec<u32> {
-        let members = self.members.iter();
-        members.filter_map(|member| member.process.id()).collect()
+    /// The members, as their clients see them.
+    pub(super) fn target(&self) -> Target {
+        let pids = self.members.iter().filter_map(|member| member.process.id());
+        Target {
+            tls: self.tls.clone(),
+            ..Target::new(self.endpoints(), pids.collect())
+        }
     }
 
     /// Kills a member and waits until it is gone.
@@ -111,9 +127,29 @@ impl Etcd {
     }
 }
 
+fn tls_flags(tls: &TlsFiles) -> Vec<String> {
+    let mut flags = Vec::new();
+    for port in ["", "peer-"] {
+        for (name, file) in [
+            ("cert", &tls.cert),
+            ("key", &tls.key),
+            ("trusted-ca", &tls.ca),
+        ] {
+            flags.extend(
+                file.iter()
+                    .map(|file| format!("--{port}{name}-file={}", file.display())),
+            );
+        }
+        flags.push(format!("--{port}client-cert-auth"));
+    }
+    flags
+}
+
 fn start(args: &[String], log: &Path) -> Result<Child> {
     let log = File::options().create(true).append(true).open(log)?;
     Command::new("setpriv")
+        // A member must not outlive this process, however that ends.
+        .args(["--pdeathsig", "KILL"])
         .args(args)
         .stdin(Stdio::null())
         .stdout(Stdio::null())

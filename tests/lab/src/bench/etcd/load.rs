@@ -6,12 +6,13 @@ use std::time::{Duration, Instant};
 use anyhow::Result;
 use futures::stream::{self, StreamExt, TryStreamExt};
 use quorate_local_cluster::{Cluster, ToolFailure};
+use quorate_rpc::ClientTls;
 use serde::Serialize;
 use tonic::metadata::AsciiMetadataValue;
 
 use super::super::callers::{self, Called, Caller};
-use super::member::{Member, open};
-use super::watchers;
+use super::member::{Member, VALUE, open_with};
+use super::{objects, sessions, watchers};
 
 /// Keys written and read.
 const KEYS: usize = 1000;
@@ -22,7 +23,7 @@ pub(super) const CLIENTS_PER_CONNECTION: usize = 10;
 
 /// What the clients do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "lowercase")]
+#[serde(rename_all = "kebab-case")]
 pub enum Call {
     /// Write a key.
     Put,
@@ -32,6 +33,39 @@ pub enum Call {
     Txn,
     /// Write a key, and wait until all watchers have its event.
     Watch,
+    /// Read a page of 500 objects.
+    #[serde(rename = "list-500")]
+    List500,
+    /// Read a page of 10,000 objects.
+    #[serde(rename = "list-10000")]
+    List10000,
+    /// List the keys of all objects.
+    ListKeys,
+    /// Write an object, and count all.
+    Count,
+    /// Read the recent history of the objects through a watch.
+    CatchUp,
+    /// Replace an object, while each member serves a watch of all.
+    Update,
+    /// Renew a lease.
+    KeepAlive,
+    /// Acquire and release a lock that all clients want.
+    Lock,
+}
+
+impl Call {
+    /// Whether it needs the [objects](super::objects).
+    pub(super) fn uses_objects(self) -> bool {
+        self.is_long() || matches!(self, Self::Count | Self::Update)
+    }
+
+    /// Whether one call reads megabytes, so that few fit into a measurement.
+    pub(super) fn is_long(self) -> bool {
+        matches!(
+            self,
+            Self::List500 | Self::List10000 | Self::ListKeys | Self::CatchUp
+        )
+    }
 }
 
 /// A client, and what it does.
@@ -48,8 +82,8 @@ impl Caller for Client {
         let member = &mut self.members[at];
         let answer = match self.call {
             Call::Get => member.get(key).await,
-            Call::Txn => member.replace(key).await,
-            Call::Put | Call::Watch => member.put(key).await,
+            Call::Txn => member.replace(key, VALUE.into()).await,
+            _ => member.put(key).await,
         };
         Ok(answer?)
     }
@@ -61,21 +95,28 @@ pub(in crate::bench) struct Target {
     pub(in crate::bench) pids: Vec<u32>,
     /// The login that the clients send with their puts, gets and transactions.
     pub(in crate::bench) token: Option<AsciiMetadataValue>,
+    pub(super) tls: Option<ClientTls>,
 }
 
 impl Target {
-    pub(in crate::bench) fn of(cluster: &Cluster) -> Self {
+    pub(in crate::bench) fn new(endpoints: Vec<String>, pids: Vec<u32>) -> Self {
         Self {
-            endpoints: cluster.etcd_endpoints(),
-            pids: cluster.replica_pids(),
+            endpoints,
+            pids,
             token: None,
+            tls: None,
         }
+    }
+
+    pub(in crate::bench) fn of(cluster: &Cluster) -> Self {
+        Self::new(cluster.etcd_endpoints(), cluster.replica_pids())
     }
 
     pub(super) async fn connect(&self) -> Result<Vec<Member>> {
         let mut members = Vec::new();
         for endpoint in &self.endpoints {
-            members.push(Member::new(open(endpoint).await?, self.token.clone()));
+            let channel = open_with(endpoint, self.tls.clone()).await?;
+            members.push(Member::new(channel, self.token.clone()));
         }
         Ok(members)
     }
@@ -111,10 +152,14 @@ impl Target {
         clients: usize,
         time: Duration,
     ) -> Result<Called> {
-        if call == Call::Watch {
-            return watchers::measure(self, clients, time).await;
+        match call {
+            Call::Put | Call::Get | Call::Txn => {
+                callers::measure(self.clients(call, clients).await?, &self.pids, time).await
+            }
+            Call::Watch => watchers::measure(self, clients, time).await,
+            Call::KeepAlive | Call::Lock => sessions::measure(self, call, clients, time).await,
+            _ => objects::measure(self, call, clients, time).await,
         }
-        callers::measure(self.clients(call, clients).await?, &self.pids, time).await
     }
 
     /// Lets `clients` clients make this many calls together. Returns the time on a CPU that the servers took for each,
@@ -133,14 +178,16 @@ impl Target {
 
     /// Clients that ask the members in turn.
     pub(super) async fn clients(&self, call: Call, count: usize) -> Result<Vec<Client>> {
+        let connected = self.connect_clients(count).await?.into_iter();
+        Ok(connected.map(|members| Client { members, call }).collect())
+    }
+
+    /// The connections of each of `count` clients to every member.
+    pub(super) async fn connect_clients(&self, count: usize) -> Result<Vec<Vec<Member>>> {
         let mut clients = Vec::new();
         while clients.len() < count {
-            let members = self.connect().await?;
             let sharing = CLIENTS_PER_CONNECTION.min(count - clients.len());
-            clients.extend((0..sharing).map(|_| Client {
-                members: members.clone(),
-                call,
-            }));
+            clients.extend(std::iter::repeat_n(self.connect().await?, sharing));
         }
         Ok(clients)
     }

@@ -5,28 +5,36 @@ use std::time::Duration;
 use anyhow::Result;
 use prost::bytes::Bytes;
 use quorate_local_cluster::ToolFailure;
-use quorate_rpc::ChannelOptions;
 use quorate_rpc::channel::connect;
 use quorate_rpc::proto::etcd::compare::{CompareResult, CompareTarget, TargetUnion};
 use quorate_rpc::proto::etcd::kv_client::KvClient;
 use quorate_rpc::proto::etcd::{
-    CompactionRequest, Compare, PutRequest, RangeRequest, RequestOp, TxnRequest, request_op,
+    CompactionRequest, Compare, PutRequest, RangeRequest, RangeResponse, RequestOp, TxnRequest,
+    request_op,
 };
+use quorate_rpc::{ChannelOptions, ClientTls};
 use tonic::metadata::AsciiMetadataValue;
 use tonic::transport::Channel;
 use tonic::{Request, Status};
 
 /// Size of a small value.
 pub(super) const VALUE_BYTES: usize = 300;
-const VALUE: &[u8] = &[b'v'; VALUE_BYTES];
+pub(super) const VALUE: &[u8] = &[b'v'; VALUE_BYTES];
 
-/// Opens a connection with few pings: etcd closes connections that ping more often than every 5 s.
+/// Opens a connection without TLS.
 ///
 /// # Errors
-/// Nobody answers there.
+/// The member cannot be reached.
 pub(in crate::bench) async fn open(endpoint: &str) -> Result<Channel> {
+    open_with(endpoint, None).await
+}
+
+/// Opens a connection with few pings: etcd closes connections that ping more often than every 5 s.
+pub(super) async fn open_with(endpoint: &str, tls: Option<ClientTls>) -> Result<Channel> {
     let options = ChannelOptions {
+        connect_timeout: Duration::from_secs(10),
         keep_alive_interval: Duration::from_secs(30),
+        tls,
         ..ChannelOptions::default()
     };
     let opened = connect(endpoint, &options).await;
@@ -36,14 +44,24 @@ pub(in crate::bench) async fn open(endpoint: &str) -> Result<Channel> {
 /// One member.
 #[derive(Clone)]
 pub(super) struct Member {
+    channel: Channel,
     kv: KvClient<Channel>,
     token: Option<AsciiMetadataValue>,
 }
 
 impl Member {
     pub(super) fn new(channel: Channel, token: Option<AsciiMetadataValue>) -> Self {
-        let kv = KvClient::new(channel);
-        Self { kv, token }
+        let kv = KvClient::new(channel.clone()).max_decoding_message_size(usize::MAX);
+        Self { channel, kv, token }
+    }
+
+    pub(super) fn channel(&self) -> Channel {
+        self.channel.clone()
+    }
+
+    /// For requests without a login.
+    pub(super) fn kv(&mut self) -> &mut KvClient<Channel> {
+        &mut self.kv
     }
 
     fn request<T>(&self, message: T) -> Request<T> {
@@ -65,16 +83,25 @@ impl Member {
         self.kv.put(self.request(request)).await.map(drop)
     }
 
-    /// Compacts the history up to the current revision, and waits until its space can be reused.
-    pub(super) async fn compact(&mut self) -> Result<(), Status> {
+    pub(super) async fn range(&mut self, request: RangeRequest) -> Result<RangeResponse, Status> {
+        Ok(self.kv.range(self.request(request)).await?.into_inner())
+    }
+
+    /// The current revision.
+    pub(super) async fn revision(&mut self) -> Result<i64, Status> {
         let any = RangeRequest {
             key: Bytes::from_static(b"revision"),
             ..RangeRequest::default()
         };
-        let header = self.kv.range(self.request(any)).await?.into_inner().header;
+        let header = self.range(any).await?.header;
         let header = header.ok_or_else(|| Status::internal("a response has no header"))?;
+        Ok(header.revision)
+    }
+
+    /// Compacts the history up to the current revision, and waits until its space can be reused.
+    pub(super) async fn compact(&mut self) -> Result<(), Status> {
         let request = CompactionRequest {
-            revision: header.revision,
+            revision: self.revision().await?,
             physical: true,
         };
         self.kv.compact(self.request(request)).await.map(drop)
@@ -86,15 +113,14 @@ impl Member {
             key: key.into(),
             ..RangeRequest::default()
         };
-        let answer = self.kv.range(self.request(request)).await?.into_inner();
-        match answer.kvs.is_empty() {
+        match self.range(request).await?.kvs.is_empty() {
             true => Err(Status::not_found("a key that was written is missing")),
             false => Ok(()),
         }
     }
 
     /// Writes a key on condition that it exists, which it does.
-    pub(super) async fn replace(&mut self, key: String) -> Result<(), Status> {
+    pub(super) async fn replace(&mut self, key: String, value: Bytes) -> Result<(), Status> {
         let is_there = Compare {
             result: CompareResult::Greater.into(),
             target: CompareTarget::Version.into(),
@@ -103,7 +129,10 @@ impl Member {
             ..Compare::default()
         };
         let put = RequestOp {
-            request: Some(request_op::Request::RequestPut(put(key))),
+            request: Some(request_op::Request::RequestPut(PutRequest {
+                value,
+                ..put(key)
+            })),
         };
         let request = TxnRequest {
             compare: vec![is_there],

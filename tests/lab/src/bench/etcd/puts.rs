@@ -9,7 +9,7 @@ use prost::bytes::Bytes;
 use quorate_local_cluster::usage;
 
 use super::super::callers::{self, Called, Caller};
-use super::load::{CLIENTS_PER_CONNECTION, Call, Target};
+use super::load::{Call, Target};
 use super::member::{Member, VALUE_BYTES};
 
 /// Number of keys for each size of large values.
@@ -23,6 +23,12 @@ static RANDOM: LazyLock<Bytes> = LazyLock::new(|| {
     let words = (0..RANDOM_BYTES / 8).flat_map(|_| rand::random::<u64>().to_le_bytes());
     Bytes::from(words.collect::<Vec<u8>>())
 });
+
+/// An incompressible value. Those with nearby numbers do not overlap.
+pub(super) fn random_value(number: usize, size: usize) -> Bytes {
+    let offset = number * (size + 1) % (RANDOM.len() - size);
+    RANDOM.slice(offset..offset + size)
+}
 
 /// Bytes written during one measurement, including its warm-up.
 #[derive(Clone, Copy, Debug)]
@@ -53,22 +59,20 @@ pub(super) async fn measure(
         return measure_with(small, &target.pids, value_bytes, time).await;
     }
     let sent = Arc::new(AtomicUsize::new(0));
-    let mut writers = Vec::new();
-    let mut members = Vec::new();
-    for number in 0..clients {
-        if number.is_multiple_of(CLIENTS_PER_CONNECTION) {
-            members = target.connect().await?;
-        }
-        writers.push(LargeWriter {
-            members: members.clone(),
-            random: RANDOM.clone(),
-            value_bytes,
-            sent: sent.clone(),
-        });
-    }
-    let measured = measure_with(writers, &target.pids, value_bytes, time).await?;
+    let connected = target.connect_clients(clients).await?.into_iter();
+    let writers = connected.map(|members| LargeWriter {
+        members,
+        value_bytes,
+        sent: sent.clone(),
+    });
+    LazyLock::force(&RANDOM);
+    let measured = measure_with(writers.collect(), &target.pids, value_bytes, time).await?;
     // Otherwise the history of all rounds would exceed etcd's quota.
-    let member = members.first_mut().context("there are no clients")?;
+    let mut member = target
+        .connect()
+        .await?
+        .pop()
+        .context("there are no members")?;
     let compacted = tokio::time::timeout(COMPACT_TIMEOUT, member.compact()).await;
     compacted.context("the history compaction timed out")??;
     usage::rest(&target.pids).await?;
@@ -136,7 +140,6 @@ impl<C: Caller> Caller for Counted<C> {
 
 struct LargeWriter {
     members: Vec<Member>,
-    random: Bytes,
     value_bytes: usize,
     /// Shared by all writers, so that concurrent puts have different keys and values.
     sent: Arc<AtomicUsize>,
@@ -146,8 +149,7 @@ impl Caller for LargeWriter {
     async fn call(&mut self, turn: usize) -> Result<()> {
         let (number, size) = (self.sent.fetch_add(1, Ordering::Relaxed), self.value_bytes);
         let key = format!("large-{size}-{:06}", number % KEYS);
-        let offset = number * (size + 1) % (self.random.len() - size);
-        let value = self.random.slice(offset..offset + size);
+        let value = random_value(number, size);
         let at = turn % self.members.len();
         Ok(self.members[at].put_value(key, value).await?)
     }

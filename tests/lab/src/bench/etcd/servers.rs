@@ -30,11 +30,7 @@ impl Servers {
     pub(super) fn target(&self) -> Target {
         match self {
             Self::Quorate(cluster) => Target::of(cluster),
-            Self::Etcd(etcd) => Target {
-                endpoints: etcd.endpoints(),
-                pids: etcd.pids(),
-                token: None,
-            },
+            Self::Etcd(etcd) => etcd.target(),
         }
     }
 

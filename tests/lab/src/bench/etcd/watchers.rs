@@ -9,20 +9,20 @@ use futures::StreamExt;
 use futures::stream;
 use quorate_rpc::proto::etcd::watch_client::WatchClient;
 use quorate_rpc::proto::etcd::watch_request::RequestUnion;
-use quorate_rpc::proto::etcd::{WatchCreateRequest, WatchRequest};
+use quorate_rpc::proto::etcd::{WatchCreateRequest, WatchRequest, WatchResponse};
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
-use tonic::transport::Channel;
+use tonic::Streaming;
 
 use super::super::callers::{self, Called, Caller};
-use super::load::{CLIENTS_PER_CONNECTION, Target};
-use super::member::{Member, open};
+use super::load::Target;
+use super::member::Member;
 
 /// What is watched.
 const KEY: &str = "bench-watched";
 /// How long a watch may take to begin, or to deliver an event.
-const PATIENCE: Duration = Duration::from_secs(20);
+pub(super) const PATIENCE: Duration = Duration::from_secs(20);
 
 /// Writes a key and waits for the watchers.
 struct Writer {
@@ -71,20 +71,13 @@ fn check(watching: &mut JoinSet<Result<()>>) -> Result<()> {
 async fn begin(target: &Target, watchers: usize) -> Result<(Writer, JoinSet<Result<()>>)> {
     let told = Arc::new(Semaphore::new(0));
     let mut watching = JoinSet::new();
-    let mut endpoints = target.endpoints.iter().cycle();
-    let mut begun = Vec::new();
-    while begun.len() < watchers {
-        let endpoint = endpoints.next().context("the cluster has no members")?;
-        let channel = open(endpoint).await?;
-        for _ in 0..CLIENTS_PER_CONNECTION.min(watchers - begun.len()) {
-            let (tell, is_watching) = tokio::sync::oneshot::channel();
-            watching.spawn(watch(channel.clone(), tell, told.clone()));
-            begun.push(is_watching);
-        }
-    }
-    for is_watching in begun {
-        let begun = timeout(PATIENCE, is_watching).await;
-        begun.context("a watch was not created")??;
+    let request = WatchCreateRequest {
+        key: KEY.into(),
+        ..WatchCreateRequest::default()
+    };
+    let connected = target.connect_clients(watchers.div_ceil(target.endpoints.len().max(1)));
+    for mut member in connected.await?.into_iter().flatten().take(watchers) {
+        watching.spawn(count(member.watch(request.clone()).await?, told.clone()));
     }
     let writer = Writer {
         members: target.connect().await?,
@@ -94,34 +87,42 @@ async fn begin(target: &Target, watchers: usize) -> Result<(Writer, JoinSet<Resu
     Ok((writer, watching))
 }
 
-/// Watches until it is dropped.
-async fn watch(
-    channel: Channel,
-    begun: tokio::sync::oneshot::Sender<()>,
-    told: Arc<Semaphore>,
-) -> Result<()> {
-    let create = WatchCreateRequest {
-        key: KEY.into(),
-        ..WatchCreateRequest::default()
-    };
-    let create = WatchRequest {
-        request_union: Some(RequestUnion::CreateRequest(create)),
-    };
-    let requests = stream::iter([create]).chain(stream::pending());
-    let answers = WatchClient::new(channel).watch(requests).await?;
-    let mut answers = answers.into_inner();
-    let mut begun = Some(begun);
-    while let Some(answer) = answers.message().await? {
-        if answer.canceled {
-            bail!("a watch was canceled: {}", answer.cancel_reason);
-        }
-        if answer.created
-            && let Some(begun) = begun.take()
-        {
-            // Nobody waits once the measurement was given up.
-            let _ = begun.send(());
-        }
-        told.add_permits(answer.events.len());
+/// Adds a permit for each event, until it is dropped.
+pub(super) async fn count(mut watch: Watch, events: Arc<Semaphore>) -> Result<()> {
+    loop {
+        events.add_permits(watch.next().await?);
     }
-    bail!("a watch stream closed unexpectedly")
+}
+
+/// A watch on a stream of its own.
+pub(super) struct Watch(Streaming<WatchResponse>);
+
+impl Member {
+    /// Creates a watch, and waits until the member has confirmed it.
+    pub(super) async fn watch(&mut self, request: WatchCreateRequest) -> Result<Watch> {
+        let create = WatchRequest {
+            request_union: Some(RequestUnion::CreateRequest(request)),
+        };
+        let requests = stream::iter([create]).chain(stream::pending());
+        let mut client = WatchClient::new(self.channel()).max_decoding_message_size(usize::MAX);
+        let creating = async {
+            let mut watch = Watch(client.watch(requests).await?.into_inner());
+            watch.next().await.map(|_| watch)
+        };
+        let created = timeout(PATIENCE, creating).await;
+        created.context("a watch was not created")?
+    }
+}
+
+impl Watch {
+    /// The number of events in the next response.
+    pub(super) async fn next(&mut self) -> Result<usize> {
+        match self.0.message().await? {
+            Some(response) if response.canceled => {
+                bail!("a watch was canceled: {}", response.cancel_reason)
+            }
+            Some(response) => Ok(response.events.len()),
+            None => bail!("a watch stream closed unexpectedly"),
+        }
+    }
 }

@@ -167,6 +167,12 @@ pub struct Report {
 }
 
 impl Report {
+    /// Whether a request failed or an election occurred. Unlike a latency, neither depends on the machine.
+    pub fn has_errors(&self) -> bool {
+        let is_faulty = |phase: &Phase| phase.election == Some(true) || phase.failed > 0;
+        self.fill.election || self.fill.failed > 0 || self.phases.iter().any(is_faulty)
+    }
+
     /// The goals that were missed.
     pub fn missed(&self) -> Vec<String> {
         let goals = self.goals;
@@ -212,8 +218,10 @@ mod tests {
         report.phases[0].p99_ratio = Some(3.0);
         assert!(report.missed().is_empty());
 
-        report.fill.failed = 1;
         report.phases[0].p99_ratio = Some(3.1);
+        assert!(!report.has_errors());
+        report.fill.failed = 1;
+        assert!(report.has_errors());
         report.phases[1].election = Some(true);
         report.phases[1].seconds = 3.1;
         let expected = [

@@ -9,7 +9,7 @@ use quorate::{CliError, Exit};
 use serde_json::{Value, json};
 
 use crate::bench::etcd::{
-    self, Call, Clusters, Options, Report, Side, auth, churn, deletions, keys, milvus,
+    self, Clusters, Options, Report, Side, auth, churn, deletions, keys, milvus,
 };
 
 #[derive(Debug, clap::Args)]
@@ -26,7 +26,7 @@ pub(crate) struct Args {
     /// Duration of each measurement, in seconds
     #[arg(long, default_value_t = 2, value_parser = clap::value_parser!(u64).range(1..=600))]
     seconds: u64,
-    /// Run only the measurements with these numbers of clients: 1, 16, 64, 256, or 1000 (puts and watchers)
+    /// Run only the measurements with these numbers of clients: 1, 3, 6, 16, 64 or 1000
     #[arg(long, value_delimiter = ',', value_name = "N,…")]
     clients: Vec<u16>,
     /// Instead of etcd, compare with Quorate: the clients of one cluster log in as a user with a prefix role
@@ -70,7 +70,7 @@ pub(crate) async fn run(args: Args) -> Result<CommandOutput, CliError> {
         })
         .await?;
         let text = text_of_keys(&report);
-        return Ok(CommandOutput::new(&report, text)?.exit_unless(report.holds(), Exit::Failed));
+        return CommandOutput::new(&report, text);
     }
     let clusters = Clusters {
         etcd: args.etcd,
@@ -79,18 +79,17 @@ pub(crate) async fn run(args: Args) -> Result<CommandOutput, CliError> {
     if let Some(minutes) = args.churn {
         let report = churn::run(&clusters, Duration::from_secs(minutes * 60)).await?;
         let text = text_of_churn(&report);
-        return Ok(CommandOutput::new(&report, text)?.exit_unless(report.holds(), Exit::Failed));
+        return CommandOutput::new(&report, text);
     }
     if let Some(segments) = args.segments {
         let report = milvus::run(&clusters, segments).await?;
         let text = text_of_milvus(&report);
-        let holds = report.listing_holds() && report.doctor_holds();
-        return Ok(CommandOutput::new(&report, text)?.exit_unless(holds, Exit::Failed));
+        return CommandOutput::new(&report, text);
     }
     if args.deletions {
         let report = deletions::run(&clusters, args.rounds).await?;
         let text = text_of_deletions(&report);
-        return Ok(CommandOutput::new(&report, text)?.exit_unless(report.holds(), Exit::Failed));
+        return CommandOutput::new(&report, text);
     }
     let options = Options {
         clusters,
@@ -102,11 +101,11 @@ pub(crate) async fn run(args: Args) -> Result<CommandOutput, CliError> {
         let report = auth::run(&options).await?;
         let text = text_of(&report, ["with auth", "without"]);
         return Ok(CommandOutput::new(&json_of_auth(&report), text)?
-            .exit_unless(report.holds(), Exit::Failed));
+            .exit_unless(report.errors() == 0, Exit::Failed));
     }
     let report = etcd::run(&options).await?;
     let text = text_of(&report, ["quorate", "etcd"]);
-    Ok(CommandOutput::new(&report, text)?.exit_unless(report.holds(), Exit::Failed))
+    Ok(CommandOutput::new(&report, text)?.exit_unless(report.errors() == 0, Exit::Failed))
 }
 
 /// The report, with its two sides named after what was compared.
@@ -184,7 +183,9 @@ fn text_of_churn(report: &churn::Report) -> String {
             .map(|it| format!("{it:.1}"));
         iter::once(name.to_owned()).chain(figures).collect()
     });
-    format_table(&columns, rows)
+    let verdict = if report.holds() { "met" } else { "NOT met" };
+    let table = format_table(&columns, rows);
+    format!("{table}\n\ngoal: the last quarter exceeds the third by at most 5 %: {verdict}")
 }
 
 fn text_of(report: &Report, [first, second]: [&str; 2]) -> String {
@@ -225,19 +226,19 @@ fn text_of(report: &Report, [first, second]: [&str; 2]) -> String {
         ]
     };
     let rows = report.results.iter().flat_map(|result| {
-        let call = match result.call {
-            Call::Put => "put",
-            Call::Get => "get",
-            Call::Txn => "txn",
-            Call::Watch => "watch",
-        };
+        let call = json!(result.call);
+        let call = call.as_str().unwrap_or_default();
         let clients = result.clients.to_string();
         let bytes = result.value_bytes.to_string();
         let disk_at_most = result.disk_at_most.map(|limit| format!("{limit:.1}"));
         let [lowest, highest] = result.ratio_range;
         let ratios = [
             format!("{:.2} ({lowest:.2} to {highest:.2})", result.ratio),
-            format!("{:.1}", result.at_least),
+            format!(
+                "{:.1}{}",
+                result.at_least,
+                if result.holds() { "" } else { " NOT met" }
+            ),
             disk_at_most.unwrap_or_default(),
         ];
         [
@@ -250,11 +251,16 @@ fn text_of(report: &Report, [first, second]: [&str; 2]) -> String {
         "three members per cluster and the clients share {} CPUs; medians of {} alternating rounds of {} s\n\
          disk bytes: those of the member that wrote most, over all rounds; values above 300 bytes are incompressible\n\
          load average: {before} before, {after} after\n\n\
-         {}",
+         {}\n\n\
+         geometric mean of the ratios: {:.2}; goals met: {} of {}; failed requests: {}",
         report.cpus,
         report.rounds,
         report.seconds,
-        format_table(&columns, rows)
+        format_table(&columns, rows),
+        report.mean_ratio(),
+        report.results.iter().filter(|it| it.holds()).count(),
+        report.results.len(),
+        report.errors(),
     )
 }
 

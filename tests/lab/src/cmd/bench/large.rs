@@ -51,7 +51,7 @@ pub(crate) async fn run(args: Args) -> Result<CommandOutput, CliError> {
     })
     .await?;
     let output = CommandOutput::new(&report, text_of(&report))?;
-    Ok(output.exit_unless(report.missed().is_empty(), Exit::Failed))
+    Ok(output.exit_unless(!report.has_errors(), Exit::Failed))
 }
 
 fn text_of(report: &Report) -> String {

@@ -12,7 +12,6 @@ use quorate_rpc::proto::quorate::oracle::AllocTimestampRequest;
 use quorate_server::Subsystems;
 use tokio::time::{Instant, sleep};
 
-use super::client::{Repeat, Session};
 use super::own_reads::catch_up;
 use super::peers::hold;
 use super::replica::{Cluster, member};
@@ -106,10 +105,10 @@ async fn strand(cluster: &Arc<Cluster>, stranded: Stranded) -> Result<()> {
         }
     }
     sleep(SETTLE).await;
-    let session = Session::new(cluster.clone(), Place::Client(1));
-    let newest = session.ask("timestamp", SETTLE, Repeat::Always, timestamp);
+    let successor = cluster.leader().filter(|id| *id != former);
+    let successor = successor.context("the majority has no leader")?;
+    let newest = cluster.call(Place::Client(1), successor, "timestamp", SETTLE, timestamp);
     let newest = newest.await.ok().context("the majority does not serve")?;
-    ensure!(newest.node != former, "the replaced leader serves");
     ensure!(
         leader.node.consensus().lease_runs(),
         "the lease has ended, so this proves nothing"

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use quorate_leadership::Consistency::Linearizable;
 use quorate_leadership::confirmed_by;
 use quorate_membership::Request;
 use quorate_raft_store::MemberId;
@@ -115,12 +116,14 @@ async fn strand(cluster: &Arc<Cluster>, stranded: Stranded) -> Result<()> {
     );
 
     let confirmation = confirmation();
-    let forwarded = cluster.call(Place::Client(2), former, "timestamp", PATIENCE, |leader| {
-        confirmed_by(confirmation, timestamp(leader))
+    let forwarded = cluster.call(Place::Client(2), former, "read", PATIENCE, |leader| {
+        confirmed_by(confirmation, async move {
+            leader.node.barrier(Linearizable).await
+        })
     });
     ensure!(
-        !forwarded.await.is_ok_and(|it| it.value <= newest.value),
-        "the replaced leader gives r{sender} a timestamp of the past"
+        forwarded.await.is_err(),
+        "the replaced leader serves a read that r{sender} forwards"
     );
     let is_current = catch_up(cluster, &member).await.is_ok();
     ensure!(

@@ -63,6 +63,7 @@ pub fn is_changed_in_3_7(step: &Step, has_auth: bool) -> bool {
 ///
 /// - It leaves `lease` out of keys without values.
 /// - Of several errors of a transaction, it reports that of the first operation, and 3.5 those of puts first.
+/// - Of a put with `ignore_value` whose key and lease are both missing, it reports the lease, and 3.5 the key.
 pub fn is_alike_in_3_7(step: &Step, etcd: &Answer, other: &Answer) -> bool {
     match (etcd, other) {
         (Answer::Given(etcd), Answer::Given(other)) => {
@@ -72,9 +73,13 @@ pub fn is_alike_in_3_7(step: &Step, etcd: &Answer, other: &Answer) -> bool {
                 && etcd.iter().zip(other).all(is_alike)
         }
         (Answer::Refused(etcd), Answer::Refused(other)) => {
-            step.method == "KV/Txn"
+            let is_of_earlier_operation = step.method == "KV/Txn"
                 && etcd.contains("required revision")
-                && other.ends_with(" not found")
+                && other.ends_with(" not found");
+            let is_of_lease = step.to_string().contains("ignore_value:true")
+                && etcd.ends_with("requested lease not found")
+                && other.ends_with("key not found");
+            is_of_earlier_operation || is_of_lease
         }
         _ => false,
     }

@@ -43,7 +43,9 @@ impl Admin {
     /// follower read fails with `NotLeader` and is forwarded.
     pub(crate) fn now(&self, state: &State, consistency: Consistency) -> Result<Ts> {
         match consistency {
-            Consistency::Linearizable => Ok(self.node.epoch()?.clock.stamp()),
+            Consistency::Linearizable | Consistency::Forwarded(_) => {
+                Ok(self.node.epoch()?.clock.stamp())
+            }
             Consistency::CaughtUp => Err(ApiError::NotLeader { hint: None }),
             Consistency::Stale(_) => Ok(state.clock_bound()),
         }

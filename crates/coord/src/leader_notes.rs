@@ -34,7 +34,9 @@ impl Coordinator {
     /// The leader's in-memory state for a read. Fails for a linearizable read if this replica is not the leader.
     pub(crate) fn notes(&self, consistency: Consistency) -> Result<LeaderNotes> {
         Ok(match consistency {
-            Consistency::Linearizable => LeaderNotes::Known(self.scope()?, OnceLock::new()),
+            Consistency::Linearizable | Consistency::Forwarded(_) => {
+                LeaderNotes::Known(self.scope()?, OnceLock::new())
+            }
             Consistency::CaughtUp => LeaderNotes::Elsewhere,
             Consistency::Stale(_) => LeaderNotes::Missing,
         })

@@ -9,6 +9,7 @@ use std::time::Duration;
 use quorate_etcd::log::answer::Answer;
 use quorate_etcd::log::command::Command as Change;
 use quorate_etcd::{EtcdRefusal, KeyAccess, KeyBounds, LeaseChange, api};
+use quorate_leadership::Consistency;
 use quorate_planted::planted;
 use quorate_raft_store::runtime::random_up_to;
 
@@ -88,11 +89,11 @@ impl EtcdServer {
     ///
     /// # Errors
     /// This replica does not lead, no quorum confirms it, or the lease is being revoked and that takes long.
-    pub async fn renew_lease(&self, id: i64) -> EtcdResult<i64> {
+    pub async fn renew_lease(&self, id: i64, consistency: Consistency) -> EtcdResult<i64> {
         let scope = self.scope()?;
         // A renewal that arrives in time counts, however long the quorum takes.
         scope.leases.renew(id);
-        scope.epoch.confirm_request().await?;
+        scope.epoch.confirm_request(consistency).await?;
         Ok(self.prolong(&scope, id).await?.unwrap_or(0))
     }
 
@@ -153,9 +154,10 @@ impl EtcdServer {
     pub async fn lease_time_to_live(
         &self,
         request: api::LeaseTimeToLiveRequest,
+        consistency: Consistency,
     ) -> EtcdResult<api::LeaseTimeToLiveResponse> {
         let scope = self.scope()?;
-        scope.epoch.confirm_request().await?;
+        scope.epoch.confirm_request(consistency).await?;
         let id = request.id;
         let look = |rows: &dyn quorate_etcd::Rows| {
             let Some(lease) = quorate_etcd::lease(rows, id)? else {
@@ -196,7 +198,7 @@ impl EtcdServer {
     /// This replica does not lead, or no quorum confirms it.
     pub async fn lease_leases(&self) -> EtcdResult<api::LeaseLeasesResponse> {
         let scope = self.scope()?;
-        scope.epoch.confirm_request().await?;
+        scope.epoch.confirm().await?;
         let mut leases = self.search(quorate_etcd::leases).await?;
         leases.sort_by_cached_key(|(id, lease)| {
             let remaining = scope.leases.remaining(*id);

@@ -1,6 +1,7 @@
-//! The consistency of a read. Every handler that a follower may run takes it as an argument.
+//! The consistency of a read. Every handler that a follower may run or confirm takes it as an argument.
 
 use quorate_rpc::Staleness;
+use quorate_rpc::forward::Confirmation;
 
 use crate::error::ApiError;
 
@@ -10,6 +11,9 @@ pub enum Consistency {
     /// The read waits until a quorum confirms that this replica is the leader.
     #[default]
     Linearizable,
+    /// The same for a request that a follower has forwarded. If that follower and this replica are a quorum, the read
+    /// needs no quorum round.
+    Forwarded(Confirmation),
     /// This follower has already applied everything that was acknowledged before the request, so it responds as the
     /// leader would. A read that needs the leader's memory fails with `NotLeader`, and is then forwarded.
     CaughtUp,

@@ -11,12 +11,13 @@ use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
 use crate::clock::TimestampAllocator;
+use crate::consistency::Consistency;
 use crate::error::{ApiError, Result};
 use crate::ids::IdAllocator;
 use crate::loops::time::ClockWatch;
 use crate::node::Node;
 use crate::proposer::Proposer;
-use crate::read_barriers::{Barrier, ReadBarriers};
+use crate::read_barriers::ReadBarriers;
 use crate::{downtime, restore};
 
 /// The leader's resources for one term of leadership.
@@ -106,17 +107,17 @@ impl Epoch {
     /// # Errors
     /// The lease has expired, no quorum responds, or leadership was lost.
     pub async fn confirm(&self) -> Result<()> {
-        self.ask_quorum(Barrier::NewRound).await
+        self.ask_quorum(Consistency::Linearizable, false).await
     }
 
     /// Like [`confirm`](Self::confirm), but proves only that this replica was the leader after the client sent the
-    /// current request. That is enough for a linearizable response, and a [forwarded](crate::confirmed_by) request
+    /// current request. That is enough for a linearizable response, and a [forwarded](Consistency::Forwarded) request
     /// usually needs no round for it.
     ///
     /// # Errors
     /// See [`confirm`](Self::confirm).
-    pub async fn confirm_request(&self) -> Result<()> {
-        self.ask_quorum(Barrier::Request).await
+    pub async fn confirm_request(&self, consistency: Consistency) -> Result<()> {
+        self.ask_quorum(consistency, false).await
     }
 
     /// Like [`confirm_request`](Self::confirm_request), for background requests such as heartbeats. It may take a few
@@ -124,16 +125,16 @@ impl Epoch {
     ///
     /// # Errors
     /// See [`confirm`](Self::confirm).
-    pub async fn confirm_soon(&self) -> Result<()> {
-        self.ask_quorum(Barrier::BackgroundRequest).await
+    pub async fn confirm_soon(&self, consistency: Consistency) -> Result<()> {
+        self.ask_quorum(consistency, true).await
     }
 
-    async fn ask_quorum(&self, kind: Barrier) -> Result<()> {
+    async fn ask_quorum(&self, consistency: Consistency, can_wait: bool) -> Result<()> {
         self.check_lease()?;
         if planted("lease-alone") || planted("lease-unchecked") {
             return Ok(());
         }
-        self.reader.barrier(kind).await?;
+        self.reader.barrier(consistency, can_wait).await?;
         self.check_lease()
     }
 

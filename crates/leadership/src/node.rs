@@ -22,7 +22,7 @@ use crate::epoch::Epoch;
 use crate::error::{ApiError, Result};
 use crate::lifecycle::{self, Subsystem};
 use crate::proposer::Proposer;
-use crate::read_barriers::{Barrier, ReadBarriers};
+use crate::read_barriers::ReadBarriers;
 use crate::settings::LeadershipSettings;
 use crate::snapshots::SNAPSHOTS_MAX;
 
@@ -225,10 +225,10 @@ impl Node {
     /// The read is linearizable, and this replica is not the leader or no quorum confirms it.
     pub async fn barrier(&self, consistency: Consistency) -> Result<()> {
         let is_unmarked = planted("unmarked-stale-answers") && self.consensus.leader().is_none();
-        if consistency != Consistency::Linearizable || is_unmarked {
+        if matches!(consistency, Consistency::CaughtUp | Consistency::Stale(_)) || is_unmarked {
             return Ok(());
         }
-        self.reader.barrier(Barrier::Request).await
+        self.reader.barrier(consistency, false).await
     }
 
     /// The log index that the follower that sent `confirmation` must apply before it serves a linearizable read.
@@ -239,7 +239,9 @@ impl Node {
         if let Some(index) = self.consensus.confirmed_index(confirmation) {
             return Ok(index);
         }
-        self.reader.barrier(Barrier::NewRound).await?;
+        self.reader
+            .barrier(Consistency::Linearizable, false)
+            .await?;
         Ok(self.applied_index())
     }
 

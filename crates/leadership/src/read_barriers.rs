@@ -7,8 +7,8 @@ use quorate_runtime::tasks::run_restarting;
 use tokio::sync::{Mutex, mpsc, oneshot};
 use tokio::time::timeout;
 
+use crate::consistency::Consistency;
 use crate::error::{ApiError, Result};
-use crate::forwarded::take_confirmation;
 
 /// The capacity of each queue. Further reads are rejected.
 const WAITING_MAX: usize = 16_384;
@@ -16,17 +16,6 @@ const WAITING_MAX: usize = 16_384;
 const BATCH_DELAY: Duration = Duration::from_millis(10);
 
 type Reader = oneshot::Sender<Result<()>>;
-
-/// What a barrier must prove.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Barrier {
-    /// This replica is the leader at some time after the barrier starts.
-    NewRound,
-    /// This replica is the leader at some time after the client sent the current request.
-    Request,
-    /// The same. A quorum round may start a few milliseconds later, so that more requests share it.
-    BackgroundRequest,
-}
 
 /// One end of both queues. Non-urgent reads have their own queue, so that only the first of them wakes the task.
 #[derive(Clone)]
@@ -72,18 +61,18 @@ impl ReadBarriers {
         }
     }
 
-    /// Waits for a barrier of this kind. Fails with `Overloaded` if the queue is full.
-    pub async fn barrier(&self, kind: Barrier) -> Result<()> {
-        if kind != Barrier::NewRound
-            && let Some(index) =
-                take_confirmation().and_then(|it| self.consensus.confirmed_index(it))
+    /// Waits for a barrier that starts after this function is called, unless the follower that forwarded the request has
+    /// confirmed this leader. Fails with `Overloaded` if the queue is full.
+    ///
+    /// With `can_wait`, the barrier may start a few milliseconds later, so that more requests share it.
+    pub async fn barrier(&self, consistency: Consistency, can_wait: bool) -> Result<()> {
+        if let Consistency::Forwarded(confirmation) = consistency
+            && let Some(index) = self.consensus.confirmed_index(confirmation)
         {
             return Ok(self.consensus.wait_applied(index, self.timeout).await?);
         }
-        match kind {
-            Barrier::NewRound | Barrier::Request => wait(&self.queues.now).await,
-            Barrier::BackgroundRequest => wait(&self.queues.soon).await,
-        }
+        let Queues { now, soon } = &self.queues;
+        wait(if can_wait { soon } else { now }).await
     }
 }
 

@@ -5,9 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use quorate_coord::ApiError;
-use quorate_leadership::confirmed_by;
 use quorate_raft_store::MemberId;
-use quorate_rpc::forward::Confirmation;
 use quorate_server::Subsystems;
 use tokio::time::Instant;
 
@@ -103,24 +101,18 @@ impl Session {
         if world.chance(50) {
             self.go_anywhere();
         }
-        let mut confirmation = Confirmation { member: 0, term: 0 };
         while Instant::now() < deadline {
             let target = MemberId(self.target.load(Ordering::Relaxed));
             let timeout = TRY.min(deadline - Instant::now());
-            let handler = |replica| confirmed_by(confirmation, make(replica));
             let answer = self
                 .cluster
-                .call(self.place, target, what, timeout, handler)
+                .call(self.place, target, what, timeout, &make)
                 .await;
             let mut next = self.anyone();
             let mut pause = world.between(Duration::from_millis(10), Duration::from_millis(60));
             match answer {
                 Ok(served) => return Outcome::Ok(served),
                 Err(NoAnswer::Error(ApiError::NotLeader { hint })) => {
-                    // As if this replica forwarded the request. Keeping it for retries stands for a delayed message.
-                    if let Some(running) = self.cluster.running(target) {
-                        confirmation = running.subsystems.node.consensus().confirmation();
-                    }
                     if let Some(leader) = hint.and_then(|address| self.cluster.at_address(&address))
                     {
                         next = leader;

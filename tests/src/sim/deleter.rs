@@ -131,7 +131,7 @@ impl Deleter {
             .session
             .ask("timestamp", PATIENCE, Repeat::Always, |c| async move {
                 c.coordinator
-                    .alloc_timestamp(AllocTimestampRequest { count: 1 })
+                    .alloc_timestamp(AllocTimestampRequest { count: 1 }, Linearizable)
                     .await
             })
             .await;

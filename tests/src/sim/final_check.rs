@@ -61,9 +61,11 @@ async fn one_of_each(cluster: &Arc<Cluster>, to: MemberId) -> Result<(), NoAnswe
     let key = "calm".to_owned();
     cluster
         .call(PLACE, to, "calm", CALL, |c| async move {
-            c.coordinator.alloc_id(AllocIdRequest { count: 1 }).await?;
             c.coordinator
-                .alloc_timestamp(AllocTimestampRequest { count: 1 })
+                .alloc_id(AllocIdRequest { count: 1 }, Linearizable)
+                .await?;
+            c.coordinator
+                .alloc_timestamp(AllocTimestampRequest { count: 1 }, Linearizable)
                 .await?;
             let put = PutRequest {
                 key: key.clone(),

@@ -5,8 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use quorate_leadership::Consistency::Linearizable;
-use quorate_leadership::confirmed_by;
+use quorate_leadership::Consistency::{Forwarded, Linearizable};
 use quorate_membership::Request;
 use quorate_raft_store::MemberId;
 use quorate_rpc::proto::quorate::oracle::AllocTimestampRequest;
@@ -58,7 +57,11 @@ fn replica(cluster: &Cluster, id: MemberId) -> Result<Arc<Subsystems>> {
 
 async fn timestamp(replica: Arc<Subsystems>) -> quorate_leadership::Result<u64> {
     let request = AllocTimestampRequest { count: 1 };
-    Ok(replica.coordinator.alloc_timestamp(request).await?.first)
+    Ok(replica
+        .coordinator
+        .alloc_timestamp(request, Linearizable)
+        .await?
+        .first)
 }
 
 async fn add_learner(cluster: &Arc<Cluster>) -> Result<MemberId> {
@@ -116,11 +119,13 @@ async fn strand(cluster: &Arc<Cluster>, stranded: Stranded) -> Result<()> {
     );
 
     let confirmation = confirmation();
-    let forwarded = cluster.call(Place::Client(2), former, "read", PATIENCE, |leader| {
-        confirmed_by(confirmation, async move {
-            leader.node.barrier(Linearizable).await
-        })
-    });
+    let forwarded = cluster.call(
+        Place::Client(2),
+        former,
+        "read",
+        PATIENCE,
+        move |leader| async move { leader.node.barrier(Forwarded(confirmation)).await },
+    );
     ensure!(
         forwarded.await.is_err(),
         "the replaced leader serves a read that r{sender} forwards"

@@ -7,6 +7,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use quorate_coord::ApiError;
+use quorate_leadership::Consistency::Linearizable;
 use quorate_meta::RejectReason;
 use quorate_meta::ranges::RangeSet;
 use quorate_rpc::proto::milvus::data::{
@@ -122,7 +123,9 @@ impl Worker {
             let answer = self
                 .session
                 .ask("log ids", PATIENCE, Repeat::Always, |c| async move {
-                    c.coordinator.alloc_id(AllocIdRequest { count }).await
+                    c.coordinator
+                        .alloc_id(AllocIdRequest { count }, Linearizable)
+                        .await
                 })
                 .await;
             if let Some(served) = answer.ok() {

@@ -133,7 +133,12 @@ impl Worker {
                 .session
                 .ask("heartbeat", PATIENCE, Repeat::Always, |subsystems| {
                     let request = request.clone();
-                    async move { subsystems.coordinator.heartbeat(request).await }
+                    async move {
+                        subsystems
+                            .coordinator
+                            .heartbeat(request, Linearizable)
+                            .await
+                    }
                 })
                 .await;
             if let Outcome::Refused(error) | Outcome::RefusedLate(error) = answer {
@@ -149,7 +154,7 @@ impl Worker {
             .session
             .ask("timestamp", PATIENCE, Repeat::Always, |c| async move {
                 c.coordinator
-                    .alloc_timestamp(AllocTimestampRequest { count: 1 })
+                    .alloc_timestamp(AllocTimestampRequest { count: 1 }, Linearizable)
                     .await
             })
             .await;
@@ -203,7 +208,11 @@ impl Worker {
             self.session
                 .ask("tick", Duration::from_secs(1), Repeat::Always, |c| {
                     let request = request.clone();
-                    async move { c.coordinator.report_data_node_tt_msgs(request).await }
+                    async move {
+                        c.coordinator
+                            .report_data_node_tt_msgs(request, Linearizable)
+                            .await
+                    }
                 })
                 .await;
             self.checkpoints(id).await;

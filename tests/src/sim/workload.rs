@@ -207,7 +207,11 @@ impl Client {
         self.op(
             call,
             Repeat::Always,
-            move |c| async move { c.coordinator.alloc_id(AllocIdRequest { count }).await },
+            move |c| async move {
+                c.coordinator
+                    .alloc_id(AllocIdRequest { count }, Linearizable)
+                    .await
+            },
             |answer, call| {
                 let first = answer.first;
                 *call = Call::AllocId { count, first };
@@ -225,7 +229,7 @@ impl Client {
             Repeat::Always,
             move |c| async move {
                 c.coordinator
-                    .alloc_timestamp(AllocTimestampRequest { count })
+                    .alloc_timestamp(AllocTimestampRequest { count }, Linearizable)
                     .await
             },
             |answer, call| {
@@ -377,7 +381,7 @@ impl Client {
             Repeat::Always,
             |c| {
                 let request = request.clone();
-                async move { c.coordinator.assign_segment_id(request).await }
+                async move { c.coordinator.assign_segment_id(request, Linearizable).await }
             },
             move |answer, _| {
                 let granted: u32 = answer.seg_id_assignments.iter().map(|a| a.count).sum();

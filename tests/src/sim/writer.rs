@@ -172,7 +172,7 @@ impl Writer {
             .session
             .ask("assign", PATIENCE, Repeat::Always, |c| {
                 let request = request.clone();
-                async move { c.coordinator.assign_segment_id(request).await }
+                async move { c.coordinator.assign_segment_id(request, Linearizable).await }
             })
             .await;
         let grants: Vec<(i64, u64, u64)> = answer
@@ -204,7 +204,7 @@ impl Writer {
             .session
             .ask("timestamp", PATIENCE, Repeat::Always, |c| async move {
                 c.coordinator
-                    .alloc_timestamp(AllocTimestampRequest { count: 1 })
+                    .alloc_timestamp(AllocTimestampRequest { count: 1 }, Linearizable)
                     .await
             })
             .await;

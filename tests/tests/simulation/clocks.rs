@@ -61,7 +61,7 @@ impl Rows {
             .session
             .ask("timestamp", PATIENCE, Repeat::Always, |c| async move {
                 c.coordinator
-                    .alloc_timestamp(AllocTimestampRequest { count: 1 })
+                    .alloc_timestamp(AllocTimestampRequest { count: 1 }, Linearizable)
                     .await
             });
         Ts(answer.await.ok().unwrap().value.first)

@@ -190,7 +190,10 @@ fn a_lease_has_its_whole_time_again_after_a_change_of_leader() {
             // The successor will not know of this renewal.
             tokio::time::sleep(Duration::from_secs(3)).await;
             ask(&cluster, |c| async move {
-                c.etcd.renew_lease(LEASE).await.map_err(refused)
+                c.etcd
+                    .renew_lease(LEASE, Linearizable)
+                    .await
+                    .map_err(refused)
             })
             .await;
             let renewed = Instant::now();

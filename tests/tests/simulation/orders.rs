@@ -175,7 +175,7 @@ fn a_flush_does_not_wait_for_a_channel_that_nobody_announced() {
         };
         user.ask("assign", |c| {
             let request = request.clone();
-            async move { c.coordinator.assign_segment_id(request).await }
+            async move { c.coordinator.assign_segment_id(request, Linearizable).await }
         })
         .await;
         user.flush(collection.id).await;

@@ -67,7 +67,11 @@ async fn empty_save(user: &User, leader: &Subsystems) -> SaveBinlogPathsRequest 
         }],
         ..Default::default()
     };
-    let assigned = leader.coordinator.assign_segment_id(request).await.unwrap();
+    let assigned = leader
+        .coordinator
+        .assign_segment_id(request, Linearizable)
+        .await
+        .unwrap();
     SaveBinlogPathsRequest {
         base: Some(MsgBase {
             source_id: owner.node_id,

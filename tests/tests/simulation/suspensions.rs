@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorate_leadership::Consistency::Linearizable;
 use quorate_raft_store::MemberId;
 use quorate_rpc::proto::quorate::admin::RunGcRequest;
 use quorate_rpc::proto::quorate::oracle::AllocTimestampRequest;
@@ -19,7 +20,7 @@ async fn timestamp(cluster: &Arc<Cluster>) -> u64 {
     let answer = session
         .ask("timestamp", PATIENCE, Repeat::Always, |c| async move {
             c.coordinator
-                .alloc_timestamp(AllocTimestampRequest { count: 1 })
+                .alloc_timestamp(AllocTimestampRequest { count: 1 }, Linearizable)
                 .await
         })
         .await;
@@ -44,7 +45,7 @@ fn a_suspended_leader_gives_no_timestamp_below_its_successors() {
                     let cluster = cluster.clone();
                     let ask = |c: Arc<Subsystems>| async move {
                         c.coordinator
-                            .alloc_timestamp(AllocTimestampRequest { count: 1 })
+                            .alloc_timestamp(AllocTimestampRequest { count: 1 }, Linearizable)
                             .await
                     };
                     tokio::spawn(async move {

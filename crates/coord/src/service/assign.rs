@@ -1,5 +1,6 @@
 //! AssignSegmentID, AllocId and AllocTimestamp (`docs/rules.md` §2, §9).
 
+use quorate_leadership::Consistency;
 use quorate_meta::command::Command;
 use quorate_meta::plan::allocate::{RowAllocation, SegmentPolicy, allocate_rows};
 use quorate_meta::text::truncate;
@@ -53,6 +54,7 @@ impl Coordinator {
     pub async fn assign_segment_id(
         &self,
         request: AssignSegmentIdRequest,
+        consistency: Consistency,
     ) -> Result<AssignSegmentIdResponse> {
         let started = tokio::time::Instant::now();
         let scope = self.scope()?;
@@ -73,7 +75,7 @@ impl Coordinator {
             scope.confirm().await?;
             assignments
         } else {
-            tokio::try_join!(assigning, scope.confirm_request())?.0
+            tokio::try_join!(assigning, scope.confirm_request(consistency))?.0
         };
         metrics::ASSIGN_MS.record(metrics::ms(started.elapsed()));
         Ok(AssignSegmentIdResponse {
@@ -244,7 +246,11 @@ impl Coordinator {
     ///
     /// # Errors
     /// Too many asked for, or this replica does not lead.
-    pub async fn alloc_id(&self, request: AllocIdRequest) -> Result<AllocIdResponse> {
+    pub async fn alloc_id(
+        &self,
+        request: AllocIdRequest,
+        consistency: Consistency,
+    ) -> Result<AllocIdResponse> {
         let count = request.count.max(1);
         if count > IDS_MAX {
             return Err(ApiError::Invalid(format!(
@@ -252,7 +258,8 @@ impl Coordinator {
             )));
         }
         let scope = self.scope()?;
-        let (first, ()) = tokio::try_join!(scope.alloc_ids(count), scope.confirm_request())?;
+        let (first, ()) =
+            tokio::try_join!(scope.alloc_ids(count), scope.confirm_request(consistency))?;
         Ok(AllocIdResponse { first, count })
     }
 
@@ -263,6 +270,7 @@ impl Coordinator {
     pub async fn alloc_timestamp(
         &self,
         request: AllocTimestampRequest,
+        consistency: Consistency,
     ) -> Result<AllocTimestampResponse> {
         let count = request.count.max(1);
         if count > TIMESTAMPS_MAX {
@@ -271,7 +279,8 @@ impl Coordinator {
             )));
         }
         let scope = self.scope()?;
-        let (first, ()) = tokio::try_join!(scope.clock.alloc(count), scope.confirm_request())?;
+        let (first, ()) =
+            tokio::try_join!(scope.clock.alloc(count), scope.confirm_request(consistency))?;
         Ok(AllocTimestampResponse {
             first: first.0,
             count,

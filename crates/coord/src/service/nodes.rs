@@ -130,7 +130,11 @@ impl Coordinator {
     ///
     /// # Errors
     /// `NodeNotFound`: it was expired and must register again.
-    pub async fn heartbeat(&self, request: HeartbeatRequest) -> Result<HeartbeatResponse> {
+    pub async fn heartbeat(
+        &self,
+        request: HeartbeatRequest,
+        consistency: Consistency,
+    ) -> Result<HeartbeatResponse> {
         let scope = self.scope()?;
         let node = DataNodeId(request.node_id);
         let known = self
@@ -161,7 +165,7 @@ impl Coordinator {
             });
             scope.propose_unfenced(command).await?;
         }
-        scope.confirm_soon().await?;
+        scope.confirm_soon(consistency).await?;
         {
             let mut leases = scope.leases.lock();
             let begin = || NodeLease::begin(&scope.lease_clock);

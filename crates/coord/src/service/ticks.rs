@@ -1,5 +1,6 @@
 //! Time ticks: how far data nodes have consumed their channels, and how many rows they hold.
 
+use quorate_leadership::Consistency;
 use quorate_meta::model::Segment;
 use quorate_meta::validation::{self, InvalidFact};
 use quorate_meta::{SegmentId, Ts};
@@ -22,6 +23,7 @@ impl Coordinator {
     pub async fn report_data_node_tt_msgs(
         &self,
         request: ReportDataNodeTtMsgsRequest,
+        consistency: Consistency,
     ) -> Result<common::Status> {
         at_most(POSITIONS_MAX, request.msgs.len(), "time ticks")?;
         let segments = request.msgs.iter().map(|tick| tick.segments_stats.len());
@@ -66,7 +68,7 @@ impl Coordinator {
                 scope.ticked.wake();
             }
         }
-        scope.confirm_soon().await?;
+        scope.confirm_soon(consistency).await?;
         taken_but(refused)
     }
 

@@ -372,7 +372,13 @@ impl Lease for EtcdServices {
         &self,
         request: Request<api::LeaseTimeToLiveRequest>,
     ) -> GrpcResult<api::LeaseTimeToLiveResponse> {
-        asked!(self, request, lease_time_to_live)
+        self.check_keys(&request)?;
+        let replica = self.host.member()?;
+        let consistency = request.extensions().get().copied().unwrap_or_default();
+        let response = replica
+            .etcd()
+            .lease_time_to_live(request.into_inner(), consistency);
+        self.with_header(response.await)
     }
 
     async fn lease_leases(

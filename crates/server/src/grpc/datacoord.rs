@@ -12,7 +12,7 @@ use crate::replica::Replica;
 
 service! {
     impl DataCoord, milvus_request, milvus_response {
-        coordinator.assign_segment_id(data::AssignSegmentIdRequest) -> data::AssignSegmentIdResponse;
+        coordinator.assign_segment_id(data::AssignSegmentIdRequest, consistency) -> data::AssignSegmentIdResponse;
         coordinator.flush(data::FlushRequest) -> data::FlushResponse;
         coordinator.get_flush_state(data::GetFlushStateRequest, consistency) -> milvus::GetFlushStateResponse;
         coordinator.save_binlog_paths(data::SaveBinlogPathsRequest) -> common::Status;
@@ -22,7 +22,7 @@ service! {
             -> data::GetRecoveryInfoResponseV2;
         coordinator.drop_virtual_channel(data::DropVirtualChannelRequest) -> data::DropVirtualChannelResponse;
         coordinator.watch_channels(data::WatchChannelsRequest) -> data::WatchChannelsResponse;
-        coordinator.report_data_node_tt_msgs(data::ReportDataNodeTtMsgsRequest) -> common::Status;
+        coordinator.report_data_node_tt_msgs(data::ReportDataNodeTtMsgsRequest, consistency) -> common::Status;
         coordinator.update_channel_checkpoint(data::UpdateChannelCheckpointRequest) -> common::Status;
         coordinator.manual_compaction(milvus::ManualCompactionRequest) -> milvus::ManualCompactionResponse;
         coordinator.get_compaction_state(milvus::GetCompactionStateRequest, consistency)

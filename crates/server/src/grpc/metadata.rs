@@ -16,8 +16,8 @@ use crate::config::normalize_properties;
 
 service! {
     impl Oracle, any_request, grpc_response {
-        coordinator.alloc_id(oracle::AllocIdRequest) -> oracle::AllocIdResponse;
-        coordinator.alloc_timestamp(oracle::AllocTimestampRequest) -> oracle::AllocTimestampResponse;
+        coordinator.alloc_id(oracle::AllocIdRequest, consistency) -> oracle::AllocIdResponse;
+        coordinator.alloc_timestamp(oracle::AllocTimestampRequest, consistency) -> oracle::AllocTimestampResponse;
     }
 }
 
@@ -69,7 +69,8 @@ service! {
     }
 
     async fn heartbeat(&self, request: Request<node::HeartbeatRequest>) -> GrpcResult<node::HeartbeatResponse> {
-        let mut response = grpc_response(self.host.member()?.coordinator().heartbeat(request.into_inner()).await)?;
+        let (coordinator, consistency) = (self.host.member()?.coordinator(), super::consistency_of(&request));
+        let mut response = grpc_response(coordinator.heartbeat(request.into_inner(), consistency).await)?;
         response.get_mut().certificate_limits = revocation::limits(&self.host);
         Ok(response)
     }

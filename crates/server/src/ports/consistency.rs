@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use futures::TryFutureExt;
 use http::Request;
-use quorate_leadership::{Consistency, confirmed_by};
+use quorate_leadership::Consistency;
 use quorate_rpc::Staleness;
 use quorate_rpc::forward::{CaughtUp, Confirmation};
 use quorate_rpc::middleware::{Handling, HttpService, Middleware, defer, pass};
@@ -30,10 +30,10 @@ impl Middleware for ConsistencyLayer {
             return pass(inner, request);
         }
         let Some(replica) = extensions.get::<FromMemory>().and(self.0.replica()) else {
-            return match confirmation {
-                Some(confirmation) => defer(confirmed_by(confirmation, inner.call(request))),
-                None => pass(inner, request),
-            };
+            if let Some(confirmation) = confirmation {
+                extensions.insert(Consistency::Forwarded(confirmation));
+            }
+            return pass(inner, request);
         };
         // Measured before the state is read, so that the response is never staler than it claims.
         let stale = Staleness {

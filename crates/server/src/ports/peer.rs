@@ -8,7 +8,7 @@ use std::sync::{Arc, OnceLock};
 use bytes::Bytes;
 use futures::stream::BoxStream;
 use futures::{Stream, StreamExt};
-use quorate_leadership::confirmed_by;
+use quorate_leadership::Consistency;
 use quorate_meta::feature;
 use quorate_planted::planted;
 use quorate_raft_store::MemberId;
@@ -435,8 +435,8 @@ impl Peer for PeerService {
         let request = request.into_inner();
         let replica = self.addressee(request.route.as_ref())?;
         let (replica, id) = (replica.clone(), request.lease_id);
-        let renewing = async move { leader_requests::renew_lease(&replica, id).await };
-        let renewing = confirmed_by(confirmation(request.route, request.term), renewing);
+        let consistency = Consistency::Forwarded(confirmation(request.route, request.term));
+        let renewing = async move { leader_requests::renew_lease(&replica, id, consistency).await };
         let ttl_seconds = self.off_raft(renewing).await??;
         Ok(Response::new(RenewLeaseResponse { ttl_seconds }))
     }

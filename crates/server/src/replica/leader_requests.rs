@@ -7,6 +7,7 @@ use quorate_etcd::Candidate;
 use quorate_etcd::api::LeaseRevokeRequest;
 use quorate_etcd::log::{NoSpace, SetAlarm};
 use quorate_etcd_server::EtcdError;
+use quorate_leadership::Consistency;
 use quorate_raft_store::MemberId;
 use quorate_rpc::PeerLink;
 use quorate_rpc::answer_wait;
@@ -32,8 +33,12 @@ pub(crate) async fn read_index(
 }
 
 /// Renews a lease as the leader. Returns its new TTL in seconds, or 0 if the lease does not exist.
-pub(crate) async fn renew_lease(replica: &Replica, id: i64) -> Result<i64, Status> {
-    let renewed = replica.etcd().renew_lease(id).await;
+pub(crate) async fn renew_lease(
+    replica: &Replica,
+    id: i64,
+    consistency: Consistency,
+) -> Result<i64, Status> {
+    let renewed = replica.etcd().renew_lease(id, consistency).await;
     renewed.map_err(|error| error.to_grpc())
 }
 
@@ -101,7 +106,7 @@ impl LeaderRequest for RenewLease {
     type Response = i64;
 
     async fn execute_locally(self, replica: &Replica) -> Result<i64, Status> {
-        renew_lease(replica, self.0).await
+        renew_lease(replica, self.0, Consistency::Linearizable).await
     }
 
     async fn send(self, leader: &PeerLink, term: u64, timeout: Duration) -> Result<i64, Status> {

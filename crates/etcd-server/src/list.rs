@@ -7,7 +7,6 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use prost::Message;
 use quorate_etcd::{RangeCursor, Rows, api};
 use quorate_leadership::ApiError;
 use quorate_raft_store::HeldView;
@@ -24,7 +23,7 @@ pub const CHUNK_BYTES: usize = 512 << 10;
 /// reclaimed, so a client that is slow but never stalls needs a limit, too.
 pub const LIST_TIMEOUT: Duration = Duration::from_secs(300);
 
-/// The chunks of a range that are not read yet.
+/// The chunks of a range that are not read yet. Each is an encoded `RangeResponse`.
 pub struct List {
     server: Arc<EtcdServer>,
     view: HeldView,
@@ -41,7 +40,7 @@ impl EtcdServer {
         self: &Arc<Self>,
         request: api::RangeRequest,
         bytes: usize,
-    ) -> EtcdResult<(api::RangeResponse, List)> {
+    ) -> EtcdResult<(Vec<u8>, List)> {
         quorate_etcd::check_range(&request)?;
         let _turn = self.turn().await?;
         run_blocking(|| {
@@ -91,18 +90,18 @@ impl List {
     ///
     /// # Errors
     /// The disk failed.
-    pub async fn next_chunk(&mut self) -> EtcdResult<api::RangeResponse> {
+    pub async fn next_chunk(&mut self) -> EtcdResult<Vec<u8>> {
         let server = self.server.clone();
         let turn = server.chunks.acquire().await;
         let _turn = turn.map_err(|closed| ApiError::Internal(closed.to_string()))?;
         run_blocking(|| self.read_chunk(CHUNK_BYTES))
     }
 
-    fn read_chunk(&mut self, bytes: usize) -> EtcdResult<api::RangeResponse> {
+    fn read_chunk(&mut self, bytes: usize) -> EtcdResult<Vec<u8>> {
         let counts = self.server.counts();
         let chunk = read(&self.view, |rows| self.cursor.read(rows, counts, bytes))?;
         if !self.is_done() {
-            self.deadline += Duration::from_micros(chunk.encoded_len() as u64);
+            self.deadline += Duration::from_micros(chunk.len() as u64);
         }
         Ok(chunk)
     }

@@ -72,14 +72,7 @@ impl RangeCounts {
             Some(near) => near.count_rest(rows, head, revision, keys)?,
             None => count(rows, head, revision, keys)?,
         };
-        if count >= self.keys_min && keys.bounds_bytes() <= BOUNDS_BYTES_MAX {
-            self.remember(Counted {
-                keys: keys.clone(),
-                revision,
-                copies: head.copies,
-                count,
-            });
-        }
+        self.remember(head, revision, keys, count);
         Ok(count)
     }
 
@@ -104,13 +97,22 @@ impl RangeCounts {
         nearest.cloned()
     }
 
-    fn remember(&self, counted: Counted) {
+    /// Remembers the number of keys that a range has at a revision, unless it is quick to count them again.
+    pub(crate) fn remember(&self, head: &Head, revision: i64, keys: &KeyRange, count: u64) {
+        if count < self.keys_min || keys.bounds_bytes() > BOUNDS_BYTES_MAX {
+            return;
+        }
         let mut newest = self.newest();
-        newest.retain(|it| it.keys != counted.keys);
+        newest.retain(|it| it.keys != *keys);
         if newest.len() >= COUNTS_MAX {
             newest.pop_front();
         }
-        newest.push_back(counted);
+        newest.push_back(Counted {
+            keys: keys.clone(),
+            revision,
+            copies: head.copies,
+            count,
+        });
     }
 }
 

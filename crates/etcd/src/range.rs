@@ -3,6 +3,7 @@
 mod cursor;
 mod gathered;
 mod memory;
+mod wire;
 
 use std::io;
 use std::ops::ControlFlow;
@@ -20,6 +21,7 @@ use gathered::RangeCollector;
 pub use cursor::RangeCursor;
 pub(crate) use gathered::AnswerSize;
 pub use memory::{RESPONSE_MEMORY_MAX, response_memory};
+pub(crate) use wire::WireKey;
 
 /// Present keys that are read before the past keys between them are.
 const PART_KEYS: usize = 1000;

@@ -235,16 +235,33 @@ impl Store {
         let start = cursor.clone();
         let mut message = Vec::new();
         while !cursor.is_done() {
-            let chunk = cursor.read(rows, counts, bytes).unwrap();
+            let encoded = cursor.read(rows, counts, bytes).unwrap();
+            let chunk = RangeResponse::decode(&encoded[..]).unwrap();
+            assert_eq!(chunk.encode_to_vec(), encoded);
             assert!(cursor.is_done() || !(chunk.kvs.is_empty() || chunk.more || chunk.count > 0));
-            message.extend(chunk.encode_to_vec());
+            message.extend(encoded);
+        }
+        let page = RangeResponse::decode(&message[..]).unwrap();
+        if let Some(last) = page.kvs.last().filter(|_| page.more) {
+            let rest = RangeRequest {
+                key: [&last.key[..], &[0]].concat().into(),
+                count_only: true,
+                ..request.clone()
+            };
+            let count = |counts| crate::range(rows, counts, &rest).unwrap().unwrap().count;
+            let unused = RangeCounts::default();
+            assert_eq!(
+                count(counts),
+                count(&unused),
+                "the next page of {request:?}"
+            );
         }
         let measured = |most| start.remaining_bytes(rows, counts, most).unwrap();
         assert_eq!(measured(message.len()), Some(message.len()));
         assert!(message.is_empty() || measured(message.len() - 1).is_none());
         Ok(RangeResponse {
             header: cursor.header(),
-            ..RangeResponse::decode(&message[..]).unwrap()
+            ..page
         })
     }
 

@@ -5,11 +5,12 @@ use std::ops::ControlFlow;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use prost::encoding::{self, DecodeContext};
-use prost::{DecodeError, Message, length_delimiter_len};
+use prost::{DecodeError, Message};
 
 use crate::key_range::KeyRange;
 use crate::log::{Head, KeyMetadata};
 use crate::pb::mvccpb::KeyValue;
+use crate::range::WireKey;
 use crate::row_key;
 use crate::rows::{Rows, damaged, decode, scan};
 
@@ -69,14 +70,14 @@ impl<'a> KeyRow<'a> {
 
     /// Bytes that [`whole`](Self::whole) has when it is encoded. The value is not read.
     pub fn encoded_bytes(self) -> io::Result<usize> {
-        let value_bytes = value_bytes(self.row, &self.metadata()?)?;
-        let value_bytes = usize::try_from(value_bytes).map_err(io::Error::other)?;
-        // A field without a value is left out.
-        let value = match value_bytes {
-            0 => 0,
-            bytes => 1 + length_delimiter_len(bytes) + bytes,
-        };
-        Ok(self.without_value()?.encoded_len() + value)
+        Ok(WireKey::new(self, false)?.encoded_len())
+    }
+
+    /// The value that has the row with this number, and must have this size.
+    pub(crate) fn separate_value(self, number: u64, bytes: usize) -> io::Result<Vec<u8>> {
+        let value = self.rows.get(&row_key::value(number))?;
+        let value = value.filter(|value| value.len() == bytes);
+        value.ok_or_else(|| lost_value(self.key))
     }
 
     /// The key with its value.

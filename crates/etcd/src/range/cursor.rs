@@ -3,10 +3,10 @@
 use std::io;
 use std::ops::ControlFlow;
 
-use prost::{Message, length_delimiter_len};
+use prost::Message;
 
 use super::gathered::{is_filtered, is_in_key_order, passes};
-use super::{PART_KEYS, header, revision};
+use super::{PART_KEYS, WireKey, header, revision};
 use crate::api::{RangeRequest, RangeResponse, ResponseHeader};
 use crate::counts::RangeCounts;
 use crate::key_range::KeyRange;
@@ -33,6 +33,8 @@ pub struct RangeCursor {
     allowed: u64,
     /// Keys before `rest`, including those that a filter has left out.
     passed: u64,
+    /// The keys behind the request's limit, and the number of those before them.
+    next_page: Option<(KeyRange, u64)>,
 }
 
 impl RangeCursor {
@@ -68,6 +70,7 @@ impl RangeCursor {
                 limit => limit.unsigned_abs(),
             },
             passed: 0,
+            next_page: None,
             request,
         }))
     }
@@ -82,24 +85,21 @@ impl RangeCursor {
         self.rest.is_none()
     }
 
-    /// Reads the next chunk. It ends with the key that takes it to `bytes` or more.
+    /// Reads the next chunk, an encoded `RangeResponse`. It ends with the key that takes it to `bytes` or more.
     pub fn read(
         &mut self,
         rows: &dyn Rows,
         counts: &RangeCounts,
         bytes: usize,
-    ) -> io::Result<RangeResponse> {
-        let (keys_only, mut kvs) = (self.request.keys_only, Vec::new());
-        let (_, end) = self.advance(rows, counts, bytes, &mut |row| {
-            let kv = match keys_only {
-                true => row.without_value()?,
-                false => row.whole()?,
-            };
-            let bytes = kv.encoded_len();
-            kvs.push(kv);
-            Ok(bytes)
-        })?;
-        Ok(RangeResponse { kvs, ..end })
+    ) -> io::Result<Vec<u8>> {
+        // Most ranges are short, but one that has filled a chunk will probably fill the next.
+        let mut chunk = match self.passed {
+            0 => Vec::new(),
+            _ => Vec::with_capacity(bytes + bytes / 8),
+        };
+        let (_, end) = self.advance(rows, counts, bytes, &mut |key| key.write(&mut chunk))?;
+        end.encode_raw(&mut chunk);
+        Ok(chunk)
     }
 
     /// The encoded size of all remaining chunks, or `None` if it exceeds `bytes_max`. It reads no large value.
@@ -109,23 +109,20 @@ impl RangeCursor {
         counts: &RangeCounts,
         bytes_max: usize,
     ) -> io::Result<Option<usize>> {
-        let (mut ahead, keys_only) = (self.clone(), self.request.keys_only);
-        let size = &mut |row: KeyRow<'_>| match keys_only {
-            true => Ok(row.without_value()?.encoded_len()),
-            false => row.encoded_bytes(),
-        };
-        let (bytes, end) = ahead.advance(rows, counts, bytes_max.saturating_add(1), size)?;
+        let beyond = bytes_max.saturating_add(1);
+        let (bytes, end) = self
+            .clone()
+            .advance(rows, counts, beyond, &mut |_| Ok(()))?;
         Ok(Some(bytes + end.encoded_len()).filter(|bytes| *bytes <= bytes_max))
     }
 
-    /// Moves over one chunk, and passes its keys to `take`, which returns the size of each. Returns the bytes of the
-    /// keys, and the chunk without them.
+    /// Moves over one chunk, and passes its keys to `take`. Returns their bytes, and the chunk without them.
     fn advance(
         &mut self,
         rows: &dyn Rows,
         counts: &RangeCounts,
         bytes_max: usize,
-        take: &mut dyn FnMut(KeyRow<'_>) -> io::Result<usize>,
+        take: &mut dyn FnMut(&WireKey<'_>) -> io::Result<()>,
     ) -> io::Result<(usize, RangeResponse)> {
         let Some(rest) = self.rest.take() else {
             return Ok((0, RangeResponse::default()));
@@ -144,8 +141,12 @@ impl RangeCursor {
                     return Ok(ControlFlow::Break(()));
                 }
                 self.allowed -= 1;
-                let size = take(row)?;
-                bytes += 1 + length_delimiter_len(size) + size;
+                let key = WireKey::new(row, self.request.keys_only)?;
+                take(&key)?;
+                bytes = key.written_len().saturating_add(bytes);
+                if self.allowed == 0 {
+                    self.next_page = Some((rest.split_behind(row.key).1, self.passed));
+                }
                 if bytes < bytes_max || rest.single().is_some() {
                     return Ok(ControlFlow::Continue(()));
                 }
@@ -157,7 +158,11 @@ impl RangeCursor {
             0
         } else if more || self.request.count_only {
             let keys = KeyRange::new(&self.request.key, &self.request.range_end);
-            counts.count(rows, &head, revision, &keys)?
+            let count = counts.count(rows, &head, revision, &keys)?;
+            if let Some((next_page, before)) = &self.next_page {
+                counts.remember(&head, revision, next_page, count.saturating_sub(*before));
+            }
+            count
         } else {
             self.passed
         };

@@ -38,11 +38,14 @@ impl EtcdServices {
             return self.serve_sorted(request).await;
         }
         let (mut first, list) = self.open_list(&request, ONE_PASS_BYTES).await?;
-        first.header = self.list_header(&list)?;
+        let header = api::RangeResponse {
+            header: self.list_header(&list)?,
+            ..Default::default()
+        };
+        header.encode_raw(&mut first);
         if list.is_done() {
-            return Ok(Response::new(first));
+            return Ok(streamed_response(first, 0, stream::empty().boxed()));
         }
-        let first = Bytes::from(std::mem::take(&mut first).encode_to_vec());
         // Any number of requests can wait for the turn that measuring needs.
         if let Some(memory) = request.extensions().get::<CallMemory>() {
             memory.reserve(first.len())?;
@@ -55,8 +58,8 @@ impl EtcdServices {
             return Err(Status::out_of_range(problem));
         };
         let chunks = chunks(list, request.into_inner());
-        let chunks = chunks.map_ok(|(chunk, _)| chunk.encode_to_vec().into());
-        Ok(streamed_response(first.len() + rest, first, chunks.boxed()))
+        let chunks = chunks.map_ok(|(chunk, _)| chunk.into());
+        Ok(streamed_response(first, rest, chunks.boxed()))
     }
 
     async fn serve_sorted(
@@ -110,7 +113,9 @@ impl EtcdServices {
         let range = request.into_inner();
         let first = stream::iter([Ok((first, list.is_done()))]);
         let responses = first.chain(chunks(list, range.clone())).map(move |chunk| {
-            let (mut chunk, is_last) = chunk?;
+            let (chunk, is_last) = chunk?;
+            let chunk = api::RangeResponse::decode(Bytes::from(chunk));
+            let mut chunk = chunk.map_err(|error| Status::internal(error.to_string()))?;
             // The client may have lost its permission since the last chunk.
             services
                 .check_within(&admission.check_running()?, &range)
@@ -127,7 +132,7 @@ impl EtcdServices {
         &self,
         request: &Request<api::RangeRequest>,
         bytes: usize,
-    ) -> Result<(api::RangeResponse, List), Status> {
+    ) -> Result<(Vec<u8>, List), Status> {
         self.check_keys(request)?;
         let etcd = self.host.member()?.etcd();
         let opened = etcd.list(request.get_ref().clone(), bytes).await;
@@ -145,7 +150,7 @@ impl EtcdServices {
 fn chunks(
     list: List,
     request: api::RangeRequest,
-) -> BoxStream<'static, Result<(api::RangeResponse, bool), Status>> {
+) -> BoxStream<'static, Result<(Vec<u8>, bool), Status>> {
     let next = |(mut list, request): (List, api::RangeRequest)| async move {
         if list.is_done() {
             return Ok(None);

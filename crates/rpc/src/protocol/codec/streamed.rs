@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::Bytes;
 use futures::stream::BoxStream;
 use futures::{StreamExt, stream};
 use http::HeaderMap;
@@ -19,25 +19,25 @@ pub const STREAMED_BYTES_MAX: usize = (1 << 31) - 1;
 #[derive(Clone)]
 struct Streamed(Arc<Mutex<Option<Body>>>);
 
-/// The response of a unary method whose encoded message has `length` bytes: `first`, followed by `rest`. The next part
-/// is polled only when the client has received most of the earlier ones. An error ends the request with that status.
+/// The response of a unary method whose encoded message is `first`, followed by the `rest_bytes` of `rest`. The next
+/// part is polled only when the client has received most of the earlier ones. An error ends the request with that
+/// status.
 pub fn streamed_response<T: Default>(
-    length: usize,
-    first: Bytes,
+    mut first: Vec<u8>,
+    rest_bytes: usize,
     rest: BoxStream<'static, Result<Bytes, Status>>,
 ) -> Response<T> {
-    let mut prefix = BytesMut::with_capacity(5);
-    prefix.put_u8(0);
-    prefix.put_u32(u32::try_from(length).unwrap_or(u32::MAX));
-    let missing = length.checked_sub(first.len());
-    let frames = stream::unfold(Some((rest, missing)), |state| async move {
+    // gRPC's prefix shares a frame with `first`, because the memory budget counts the first frame at once.
+    let length = u32::try_from(first.len() + rest_bytes).unwrap_or(u32::MAX);
+    first.splice(..0, [0].into_iter().chain(length.to_be_bytes()));
+    let frames = stream::unfold(Some((rest, rest_bytes)), |state| async move {
         let (mut rest, missing) = state?;
         let status = match (rest.next().await, missing) {
-            (Some(Ok(part)), Some(missing)) if part.len() <= missing => {
-                let missing = Some(missing - part.len());
+            (Some(Ok(part)), missing) if part.len() <= missing => {
+                let missing = missing - part.len();
                 return Some((Ok(Frame::data(part)), Some((rest, missing))));
             }
-            (None, Some(0)) => Status::ok(""),
+            (None, 0) => Status::ok(""),
             (Some(Err(status)), _) => status,
             _ => Status::internal("the response does not have the length that was announced"),
         };
@@ -45,8 +45,7 @@ pub fn streamed_response<T: Default>(
         let added = status.add_header(&mut trailers);
         Some((added.map(|()| Frame::trailers(trailers)), None))
     });
-    let frames =
-        stream::iter([prefix.freeze(), first].map(|part| Ok(Frame::data(part)))).chain(frames);
+    let frames = stream::iter([Ok(Frame::data(Bytes::from(first)))]).chain(frames);
     let body = Body::new(StreamBody::new(frames));
     let mut response = Response::new(T::default());
     let streamed = Streamed(Arc::new(Mutex::new(Some(body))));

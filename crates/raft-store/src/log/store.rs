@@ -113,12 +113,15 @@ impl LogMonitor {
         self.tail(|tail| tail.committed)?
     }
 
+    /// Whether a write is waiting for the disk.
+    pub fn is_writing(&self) -> bool {
+        self.tail(LogTail::is_writing).unwrap_or(false)
+    }
+
     /// The newest vote, while a write is waiting for the disk; nothing at other times, and after a write has failed.
+    #[deprecated = "use `vote` and `is_writing`"]
     pub fn vote_while_writing(&self) -> Option<Vote> {
-        self.tail(|tail| {
-            tail.vote
-                .filter(|_| tail.is_writing() && tail.check().is_ok())
-        })?
+        self.vote().filter(|_| self.is_writing())
     }
 
     /// The first index from which on the log holds at most `bytes`: the index after the last

@@ -1,6 +1,9 @@
 //! Responds to the leader's appends, and to its heartbeats even while the disk stalls
 //! (`docs/adr/0021-a-slow-member-is-not-a-failed-one.md`).
 
+use std::pin::Pin;
+use std::time::Duration;
+
 use futures::stream::BoxStream;
 use futures::{Stream, StreamExt, stream};
 use openraft::error::Fatal;
@@ -14,6 +17,8 @@ use super::Consensus;
 
 /// Appends of one stream that can wait for their responses; openraft's own pipeline is as long.
 const PIPELINE_MAX: usize = 64;
+/// How long the response to a commit index waits for another response to leave with.
+const COMMIT_RESPONSE_DELAY: Duration = Duration::from_millis(20);
 
 type Request = AppendEntriesRequest<TypeConfig>;
 type Response = Result<StreamAppendResult<TypeConfig>, Fatal<TypeConfig>>;
@@ -44,11 +49,15 @@ impl Consensus {
         // The responses end at the first rejection. The sender learns that only when its requests are dropped, too.
         let responses_end = sources.clone();
         let requests = requests.take_until(async move { responses_end.closed().await });
+        let mut replicates = false;
         let for_raft = requests.filter_map(move |request| {
+            // Heartbeats have streams of their own, which carry no entries.
+            let is_commit = replicates && request.entries.is_empty();
+            replicates |= !request.entries.is_empty();
             let (source, request) = consensus.route(request);
             let sources = sources.clone();
             async move {
-                sources.send(source).await.ok()?;
+                sources.send((source, is_commit)).await.ok()?;
                 request
             }
         });
@@ -56,13 +65,14 @@ impl Consensus {
         let start = Some((next_source, responses, self.acknowledged.clone()));
         let merged = stream::unfold(start, async |state| {
             let (mut next_source, mut responses, acknowledged) = state?;
-            let response = match next_source.recv().await? {
+            let (source, is_commit) = next_source.recv().await?;
+            let response = match source {
                 Source::Known(matching) => Ok(Ok(matching)),
                 Source::Raft(vote) => {
                     let response = responses.next().await?;
                     let response = response.map(|result| result.map_err(Into::into));
                     let Ok(Ok(matching)) = response else {
-                        return Some((response, None));
+                        return Some(((response, false), None));
                     };
                     let mut last = acknowledged.lock();
                     if last.is_none_or(|(of, last)| of != vote || last < matching) {
@@ -71,9 +81,10 @@ impl Consensus {
                     response
                 }
             };
-            Some((response, Some((next_source, responses, acknowledged))))
+            let state = (next_source, responses, acknowledged);
+            Some(((response, is_commit), Some(state)))
         });
-        merged.boxed()
+        send_together(merged.boxed())
     }
 
     /// Decides who responds to a request. Returns the request if openraft does.
@@ -89,7 +100,7 @@ impl Consensus {
         if is_known && request.leader_commit.min(previous) <= self.log.committed() {
             return (Source::Known(previous), None);
         }
-        if !is_known || self.log.vote_while_writing().is_none() {
+        if !is_known || !self.log.is_writing() {
             return (Source::Raft(vote), Some(request));
         }
         // It still brings the commit index.
@@ -98,5 +109,44 @@ impl Consensus {
             let _ = timeout(limit, raft.append_entries(request)).await;
         }));
         (Source::Known(previous), None)
+    }
+}
+
+/// Holds each response that is marked `true` until the next one is ready. The leader waits for no response to a commit
+/// index, and would otherwise be woken for one after every write.
+fn send_together<T: Send + 'static>(
+    responses: BoxStream<'static, (T, bool)>,
+) -> BoxStream<'static, T> {
+    let sent = stream::unfold(responses.peekable(), |mut responses| async move {
+        let (response, can_wait) = responses.next().await?;
+        if can_wait {
+            let _ = timeout(COMMIT_RESPONSE_DELAY, Pin::new(&mut responses).peek()).await;
+        }
+        Some((response, responses))
+    });
+    sent.boxed()
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use futures::FutureExt;
+    use futures::channel::mpsc;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn only_the_response_to_a_commit_waits_for_the_next() {
+        let (respond, responses) = mpsc::unbounded();
+        let mut sent = send_together(responses.boxed());
+        let mut ready = |response| {
+            respond.unbounded_send(response).unwrap();
+            Vec::from_iter(std::iter::from_fn(|| sent.next().now_or_never()?))
+        };
+        assert_eq!(ready((1, false)), [1]);
+        assert!(ready((2, true)).is_empty());
+        assert_eq!(ready((3, false)), [2, 3]);
+        assert!(ready((4, true)).is_empty());
+        assert_eq!(sent.next().await, Some(4));
     }
 }

@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use quorate_coord::ApiError;
+use quorate_leadership::Consistency;
 use quorate_raft_store::MemberId;
 use quorate_server::Subsystems;
 use tokio::time::Instant;
@@ -94,9 +95,26 @@ impl Session {
         F: Fn(Arc<Subsystems>) -> Fut + Send + Sync,
         Fut: Future<Output = Result<T, ApiError>> + Send + 'static,
     {
+        let make = |replica, _| make(replica);
+        self.ask_forwarded(what, patience, repeat, make).await
+    }
+
+    /// The same for a request that a follower confirms when it forwards it.
+    pub async fn ask_forwarded<T, F, Fut>(
+        &self,
+        what: &'static str,
+        patience: Duration,
+        repeat: Repeat,
+        make: F,
+    ) -> Outcome<T>
+    where
+        T: Send + 'static,
+        F: Fn(Arc<Subsystems>, Consistency) -> Fut + Send + Sync,
+        Fut: Future<Output = Result<T, ApiError>> + Send + 'static,
+    {
         let world = &self.cluster.world;
         let deadline = Instant::now() + patience;
-        let mut touched = false;
+        let (mut touched, mut consistency) = (false, Consistency::Linearizable);
         // Some calls go to any replica, as through a load balancer.
         if world.chance(50) {
             self.go_anywhere();
@@ -104,15 +122,21 @@ impl Session {
         while Instant::now() < deadline {
             let target = MemberId(self.target.load(Ordering::Relaxed));
             let timeout = TRY.min(deadline - Instant::now());
+            let handler = |replica| make(replica, consistency);
             let answer = self
                 .cluster
-                .call(self.place, target, what, timeout, &make)
+                .call(self.place, target, what, timeout, handler)
                 .await;
             let mut next = self.anyone();
             let mut pause = world.between(Duration::from_millis(10), Duration::from_millis(60));
             match answer {
                 Ok(served) => return Outcome::Ok(served),
                 Err(NoAnswer::Error(ApiError::NotLeader { hint })) => {
+                    // As if this replica forwarded the request. Keeping it for retries stands for a delayed message.
+                    if let Some(running) = self.cluster.running(target) {
+                        let confirmation = running.subsystems.node.consensus().confirmation();
+                        consistency = Consistency::Forwarded(confirmation);
+                    }
                     if let Some(leader) = hint.and_then(|address| self.cluster.at_address(&address))
                     {
                         next = leader;

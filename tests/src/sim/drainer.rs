@@ -1,7 +1,6 @@
 //! An operator who drains data nodes and undrains them again.
 
 use quorate_jepsen::history::{Call, Outcome as End};
-use quorate_leadership::Consistency::Linearizable;
 use quorate_rpc::proto::quorate::admin::{DrainNodeRequest, Node, UndrainNodeRequest};
 
 use super::client::Repeat;
@@ -38,9 +37,9 @@ impl Client {
             .op(
                 Call::Other("list-nodes"),
                 Repeat::Always,
-                |c| async move {
+                |c, consistency| async move {
                     c.coordinator
-                        .list_nodes(Default::default(), Linearizable)
+                        .list_nodes(Default::default(), consistency)
                         .await
                 },
                 |_, _| End::Ok,
@@ -54,7 +53,7 @@ impl Client {
         self.op(
             Call::Other("drain"),
             Repeat::Always,
-            |c| async move { c.coordinator.drain_node(request).await },
+            |c, _| async move { c.coordinator.drain_node(request).await },
             |_, _| End::Ok,
         )
         .await;
@@ -65,7 +64,7 @@ impl Client {
         self.op(
             Call::Other("undrain"),
             Repeat::Always,
-            |c| async move { c.coordinator.undrain_node(request).await },
+            |c, _| async move { c.coordinator.undrain_node(request).await },
             |_, _| End::Ok,
         )
         .await;

@@ -4,7 +4,6 @@
 use std::time::Duration;
 
 use quorate_jepsen::history::{Call, Outcome as End};
-use quorate_leadership::Consistency::Linearizable;
 use quorate_rpc::proto::milvus::common::KeyValuePair;
 use quorate_rpc::proto::milvus::index::{CreateIndexRequest, DropIndexRequest};
 use quorate_rpc::proto::milvus::milvus::{GetCompactionStateRequest, ManualCompactionRequest};
@@ -67,7 +66,7 @@ impl Client {
             .op(
                 Call::Other("compact"),
                 Repeat::Always,
-                |c| {
+                |c, _| {
                     let request = request.clone();
                     async move { c.coordinator.manual_compaction(request).await }
                 },
@@ -87,9 +86,9 @@ impl Client {
                 .op(
                     Call::Other("compaction-state"),
                     Repeat::Always,
-                    |c| async move {
+                    |c, consistency| async move {
                         c.coordinator
-                            .get_compaction_state(request, Linearizable)
+                            .get_compaction_state(request, consistency)
                             .await
                     },
                     |_, _| End::Ok,
@@ -117,7 +116,7 @@ impl Client {
         self.op(
             Call::Other("create-index"),
             Repeat::Always,
-            |c| {
+            |c, _| {
                 let request = request.clone();
                 async move { c.coordinator.create_index(request).await }
             },
@@ -135,7 +134,7 @@ impl Client {
         self.op(
             Call::Other("drop-index"),
             Repeat::Always,
-            |c| {
+            |c, _| {
                 let request = request.clone();
                 async move { c.coordinator.drop_index(request).await }
             },
@@ -156,7 +155,7 @@ impl Client {
             .op(
                 Call::Other("create-partition"),
                 Repeat::Always,
-                |c| {
+                |c, _| {
                     let request = request.clone();
                     async move { c.coordinator.create_partition(request).await }
                 },
@@ -193,7 +192,7 @@ impl Client {
             .op(
                 Call::Other("drop-partition"),
                 Repeat::Always,
-                |c| {
+                |c, _| {
                     let request = request.clone();
                     async move { c.coordinator.drop_partition(request).await }
                 },
@@ -226,7 +225,7 @@ impl Client {
             .op(
                 Call::Other("restore-partition"),
                 Repeat::Always,
-                |c| {
+                |c, _| {
                     let request = request.clone();
                     async move { c.coordinator.restore_partition(request).await }
                 },
@@ -247,7 +246,7 @@ impl Client {
         self.op(
             Call::Other("gc"),
             Repeat::Always,
-            |c| async move { c.coordinator.run_gc(request).await },
+            |c, _| async move { c.coordinator.run_gc(request).await },
             |_, _| End::Ok,
         )
         .await;
@@ -258,7 +257,7 @@ impl Client {
         self.op(
             Call::Other("plan-gc"),
             Repeat::Always,
-            |c| async move { c.coordinator.plan_gc(request).await },
+            |c, _| async move { c.coordinator.plan_gc(request).await },
             |_, _| End::Ok,
         )
         .await;
@@ -273,7 +272,7 @@ impl Client {
         self.op(
             Call::Other("pause-gc"),
             Repeat::Always,
-            |c| {
+            |c, _| {
                 let request = request.clone();
                 async move { c.coordinator.pause_gc(request).await }
             },
@@ -286,7 +285,7 @@ impl Client {
         self.op(
             Call::Other("resume-gc"),
             Repeat::Always,
-            |c| async move { c.coordinator.resume_gc(ResumeGcRequest::default()).await },
+            |c, _| async move { c.coordinator.resume_gc(ResumeGcRequest::default()).await },
             |_, _| End::Ok,
         )
         .await;

@@ -20,7 +20,7 @@ const CATCH_UP: Duration = Duration::from_secs(1);
 pub(super) fn at_any_replica<T, F, Fut>(
     session: &Session,
     read: F,
-) -> impl Fn(Arc<Subsystems>) -> BoxFuture<'static, Result<T, ApiError>> + Send + Sync
+) -> impl Fn(Arc<Subsystems>, Consistency) -> BoxFuture<'static, Result<T, ApiError>> + Send + Sync
 where
     T: Send + 'static,
     F: Fn(Arc<Subsystems>, Consistency) -> Fut + Send + Sync,
@@ -28,11 +28,11 @@ where
 {
     session.go_anywhere();
     let cluster = session.cluster.clone();
-    move |replica| {
+    move |replica, consistency| {
         let is_leading = replica.node.is_leading();
         let read = read(
             replica.clone(),
-            if is_leading { Linearizable } else { CaughtUp },
+            if is_leading { consistency } else { CaughtUp },
         );
         match is_leading {
             true => read.boxed(),

@@ -72,7 +72,7 @@ impl Reading<'_> {
         });
         let answer = self
             .session
-            .ask("recovery", PATIENCE, Repeat::Always, ask)
+            .ask_forwarded("recovery", PATIENCE, Repeat::Always, ask)
             .await;
         let channels = answer.ok()?.value.channels;
         let mut seen = Vec::new();
@@ -127,7 +127,7 @@ impl Reading<'_> {
         });
         let answer = self
             .session
-            .ask("segment info", PATIENCE, Repeat::Always, ask)
+            .ask_forwarded("segment info", PATIENCE, Repeat::Always, ask)
             .await;
         match answer {
             Outcome::Ok(served) => {

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use quorate_coord::ApiError;
 use quorate_jepsen::history::{Call, Op, Outcome as End};
-use quorate_leadership::Consistency::Linearizable;
+use quorate_leadership::Consistency;
 use quorate_rpc::proto::milvus::common::KeyValuePair;
 use quorate_rpc::proto::milvus::data::{
     AssignSegmentIdRequest, FlushRequest, GetFlushStateRequest, SegmentIdRequest,
@@ -167,7 +167,7 @@ impl Client {
     ) -> Option<Served<T>>
     where
         T: Send + 'static,
-        F: Fn(Arc<Subsystems>) -> Fut + Send + Sync,
+        F: Fn(Arc<Subsystems>, Consistency) -> Fut + Send + Sync,
         Fut: Future<Output = Result<T, ApiError>> + Send + 'static,
     {
         let world = &self.shared.cluster.world;
@@ -175,7 +175,10 @@ impl Client {
         let mut call = call;
         let name = call.name();
         world.note(format_args!("{} invokes {call:?}", self.process));
-        let outcome = self.session.ask(name, PATIENCE, repeat, make).await;
+        let outcome = self
+            .session
+            .ask_forwarded(name, PATIENCE, repeat, make)
+            .await;
         let (end, by) = match &outcome {
             Outcome::Ok(served) => (
                 done(&served.value, &mut call),
@@ -207,9 +210,9 @@ impl Client {
         self.op(
             call,
             Repeat::Always,
-            move |c| async move {
+            move |c, consistency| async move {
                 c.coordinator
-                    .alloc_id(AllocIdRequest { count }, Linearizable)
+                    .alloc_id(AllocIdRequest { count }, consistency)
                     .await
             },
             |answer, call| {
@@ -227,9 +230,9 @@ impl Client {
         self.op(
             call,
             Repeat::Always,
-            move |c| async move {
+            move |c, consistency| async move {
                 c.coordinator
-                    .alloc_timestamp(AllocTimestampRequest { count }, Linearizable)
+                    .alloc_timestamp(AllocTimestampRequest { count }, consistency)
                     .await
             },
             |answer, call| {
@@ -310,7 +313,7 @@ impl Client {
         self.op(
             call,
             repeat,
-            |c| {
+            |c, _| {
                 let request = request.clone();
                 async move { c.admin.put(request).await }
             },
@@ -340,7 +343,7 @@ impl Client {
             .op(
                 call,
                 repeat,
-                |c| {
+                |c, _| {
                     let request = request.clone();
                     async move { c.admin.compare_and_set(request).await }
                 },
@@ -379,9 +382,9 @@ impl Client {
         self.op(
             Call::Other("assign"),
             Repeat::Always,
-            |c| {
+            |c, consistency| {
                 let request = request.clone();
-                async move { c.coordinator.assign_segment_id(request, Linearizable).await }
+                async move { c.coordinator.assign_segment_id(request, consistency).await }
             },
             move |answer, _| {
                 let granted: u32 = answer.seg_id_assignments.iter().map(|a| a.count).sum();
@@ -409,7 +412,7 @@ impl Client {
                 self.op(
                     Call::Other("create"),
                     Repeat::Always,
-                    |c| {
+                    |c, _| {
                         let request = request.clone();
                         async move { c.coordinator.create_collection(request).await }
                     },
@@ -422,7 +425,7 @@ impl Client {
                 self.op(
                     Call::Other("drop"),
                     Repeat::Always,
-                    |c| {
+                    |c, _| {
                         let request = request.clone();
                         async move { c.coordinator.drop_collection(request).await }
                     },
@@ -438,7 +441,7 @@ impl Client {
                 self.op(
                     Call::Other("restore"),
                     Repeat::Always,
-                    |c| {
+                    |c, _| {
                         let request = request.clone();
                         async move { c.coordinator.restore_collection(request).await }
                     },
@@ -451,11 +454,11 @@ impl Client {
                 self.op(
                     Call::Other("describe"),
                     Repeat::Always,
-                    |c| {
+                    |c, consistency| {
                         let request = request.clone();
                         async move {
                             c.coordinator
-                                .describe_collection(request, Linearizable)
+                                .describe_collection(request, consistency)
                                 .await
                         }
                     },
@@ -489,7 +492,7 @@ impl Client {
             .op(
                 Call::Other("flush"),
                 Repeat::Always,
-                |c| {
+                |c, _| {
                     let request = request.clone();
                     async move { c.coordinator.flush(request).await }
                 },

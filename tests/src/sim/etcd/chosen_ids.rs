@@ -30,15 +30,20 @@ pub(super) async fn run(client: Client, stop: CancellationToken) {
         };
         let cancel = world.chance(500).then(|| CancelPoint::draw(world));
         let session = client.session();
-        let asked = session.ask("chosen lease", PATIENCE, Repeat::IfUntouched, |replica| {
-            let handler = serve(cluster.clone(), replica, request.clone());
-            async move {
-                match cancel {
-                    Some(point) => point.run(handler).await.transpose(),
-                    None => handler.await.map(Some),
+        let asked = session.ask_forwarded(
+            "chosen lease",
+            PATIENCE,
+            Repeat::IfUntouched,
+            |replica, consistency| {
+                let handler = serve(cluster.clone(), replica, request.clone(), consistency);
+                async move {
+                    match cancel {
+                        Some(point) => point.run(handler).await.transpose(),
+                        None => handler.await.map(Some),
+                    }
                 }
-            }
-        });
+            },
+        );
         asked.await;
         let pause = world.between(Duration::ZERO, Duration::from_millis(800));
         tokio::time::sleep(pause).await;

@@ -73,9 +73,11 @@ impl Asker for Client {
         cluster
             .world
             .note(format_args!("{} invokes {call:?}", self.place));
-        let asked = self.session.ask(name, PATIENCE, repeat, |replica| {
-            serve(cluster.clone(), replica, request.clone())
-        });
+        let asked = self
+            .session
+            .ask_forwarded(name, PATIENCE, repeat, |replica, consistency| {
+                serve(cluster.clone(), replica, request.clone(), consistency)
+            });
         let (call, outcome, term) = match asked.await {
             Outcome::Ok(served) => {
                 let (call, outcome, odd) = etcd::read(call, &served.value);

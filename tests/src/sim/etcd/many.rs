@@ -96,8 +96,8 @@ async fn must_count(client: &Client, prefix: &str, range_end: &str, revision: i6
     client.session().go_anywhere();
     let counted = client
         .session()
-        .ask("count", PATIENCE, Repeat::Always, |replica| {
-            serve(cluster.clone(), replica, request.clone())
+        .ask_forwarded("count", PATIENCE, Repeat::Always, |replica, consistency| {
+            serve(cluster.clone(), replica, request.clone(), consistency)
         })
         .await;
     let Some(Answer::Range(answer)) = counted.ok().map(|served| served.value) else {

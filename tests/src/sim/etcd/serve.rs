@@ -5,7 +5,7 @@ use std::sync::Arc;
 use quorate_coord::ApiError;
 use quorate_etcd_server::EtcdError;
 use quorate_jepsen::etcd::{Answer, Request};
-use quorate_leadership::Consistency::Linearizable;
+use quorate_leadership::Consistency;
 use quorate_server::Subsystems;
 
 use super::super::own_reads::catch_up;
@@ -24,6 +24,7 @@ pub(super) async fn serve(
     cluster: Arc<Cluster>,
     replica: Arc<Subsystems>,
     request: Request,
+    consistency: Consistency,
 ) -> Result<Answer, ApiError> {
     let answer = match request {
         Request::Range(request) => {
@@ -34,7 +35,7 @@ pub(super) async fn serve(
         Request::Txn(request) => replica.etcd.txn("", request).await.map(Answer::Txn),
         Request::Grant(request) => replica.etcd.lease_grant(request).await.map(Answer::Grant),
         Request::KeepAlive(request) => {
-            let renewed = replica.etcd.renew_lease(request.id, Linearizable).await;
+            let renewed = replica.etcd.renew_lease(request.id, consistency).await;
             renewed.map(Answer::KeepAlive)
         }
         Request::Revoke(request) => {

@@ -22,6 +22,11 @@ pub enum Consistency {
 }
 
 impl Consistency {
+    /// The consistency that the port has chosen for a request.
+    pub fn of<T>(request: &tonic::Request<T>) -> Self {
+        request.extensions().get().copied().unwrap_or_default()
+    }
+
     /// Whether the state may lack acknowledged writes.
     pub fn is_stale(self) -> bool {
         matches!(self, Self::Stale(_))

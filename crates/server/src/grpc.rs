@@ -11,7 +11,7 @@ mod tools;
 
 use std::sync::Arc;
 
-use quorate_leadership::{ApiError, Consistency};
+use quorate_leadership::ApiError;
 use tonic::{Request, Response, Status};
 
 use crate::access::gate::Gate;
@@ -34,7 +34,7 @@ pub(crate) struct Services {
 /// Implements a service. The header names the function that checks each request, and the one that converts each result.
 ///
 /// A row `subsystem.method(Request) -> Response;` calls the subsystem's method of the same name. With `consistency` in
-/// the parentheses, the method also gets the request's [`Consistency`]. `if check` adds a check of the replica.
+/// the parentheses, the method also gets the request's `Consistency`. `if check` adds a check of the replica.
 /// Handwritten methods follow the rows.
 macro_rules! service {
     (
@@ -49,7 +49,7 @@ macro_rules! service {
                 let replica = self.host.member()?;
                 $($guard(replica)?;)?
                 $check(replica, &request)?;
-                $(let $consistency = super::consistency_of(&request);)?
+                $(let $consistency = quorate_leadership::Consistency::of(&request);)?
                 let result = replica.$subsystem().$method(request.into_inner() $(, $consistency)?).await;
                 $respond(result $(.map_err(|error| $consistency.client_error(error)))?)
             })*
@@ -59,11 +59,6 @@ macro_rules! service {
     };
 }
 use service;
-
-/// The consistency that the port has chosen for a request.
-fn consistency_of<T>(request: &Request<T>) -> Consistency {
-    request.extensions().get().copied().unwrap_or_default()
-}
 
 /// The check for a service that accepts every request.
 fn any_request<T>(_: &Replica, _: &Request<T>) -> Result<(), Status> {

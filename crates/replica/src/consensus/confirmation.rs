@@ -1,13 +1,12 @@
 //! Confirms leadership without a quorum round, if the follower that sent a request and the leader are a quorum
 //! (`docs/adr/0037-a-follower-confirms-its-leader.md`).
 
-use openraft::async_runtime::watch::WatchReceiver;
 use quorate_planted::planted;
 use quorate_raft_store::MemberId;
 use quorate_raft_store::types::term_of;
 use quorate_rpc::forward::Confirmation;
 
-use super::{Consensus, quorum};
+use super::Consensus;
 
 impl Consensus {
     /// What this replica sends to the leader with a request. Call it after the client's request has arrived.
@@ -40,16 +39,9 @@ impl Consensus {
     }
 
     fn is_quorum_with(&self, member: MemberId) -> bool {
-        let metrics = self.raft.server_metrics();
-        let metrics = metrics.borrow_watched();
-        let configs = metrics.membership_config.membership().get_joint_config();
-        configs.iter().all(|voters| {
-            let is_present = |id: &&MemberId| [self.node_id(), member].contains(id);
-            let mut present = voters.iter().filter(is_present).count();
-            if planted("learner-confirms") && !voters.contains(&member) {
-                present += 1;
-            }
-            present >= quorum(voters.len()) || (planted("two-of-five") && present == 2)
-        })
+        let is_voter = || self.other_voter_ids().contains(&member);
+        self.is_quorum(|id| id == member)
+            || (planted("learner-confirms") && !is_voter())
+            || (planted("two-of-five") && is_voter())
     }
 }

@@ -176,13 +176,13 @@ impl Consensus {
             .clone()
     }
 
-    fn other_voter_ids(&self) -> BTreeSet<MemberId> {
+    pub(super) fn other_voter_ids(&self) -> BTreeSet<MemberId> {
         let voters = self.voter_sets().into_iter().flatten();
         voters.filter(|id| *id != self.node_id()).collect()
     }
 
     /// Whether this replica and the `chosen` members are a majority of the voters.
-    fn is_quorum(&self, chosen: impl Fn(MemberId) -> bool) -> bool {
+    pub(super) fn is_quorum(&self, chosen: impl Fn(MemberId) -> bool) -> bool {
         self.voter_sets().iter().all(|voters| {
             let own = |id: &&MemberId| **id == self.node_id() || chosen(**id);
             voters.iter().filter(own).count() >= super::quorum(voters.len())

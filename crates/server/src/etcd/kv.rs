@@ -11,6 +11,7 @@ use quorate_etcd::{NamesKeys, ReturnsKeys, may_answer_long};
 use quorate_etcd_server::{
     EtcdResult, LeaseHolder, SampledWrite, WatchAnswers, WatchBounds, first_written,
 };
+use quorate_leadership::Consistency;
 use quorate_rpc::proto::etcd::kv_server::Kv;
 use quorate_rpc::proto::etcd::lease_server::Lease;
 use quorate_rpc::proto::etcd::watch_server::Watch;
@@ -374,7 +375,7 @@ impl Lease for EtcdServices {
     ) -> GrpcResult<api::LeaseTimeToLiveResponse> {
         self.check_keys(&request)?;
         let replica = self.host.member()?;
-        let consistency = request.extensions().get().copied().unwrap_or_default();
+        let consistency = Consistency::of(&request);
         let response = replica
             .etcd()
             .lease_time_to_live(request.into_inner(), consistency);

@@ -1,13 +1,14 @@
 //! The administration service.
 
 use quorate_backup::SnapshotStream;
+use quorate_leadership::Consistency;
 use quorate_membership::{ChangeError, Phase, Request as Change};
 use quorate_raft_store::{Member, MemberId};
 use quorate_rpc::proto::quorate::admin::{self, admin_server::Admin};
 use quorate_rpc::{Call, Role};
 use tonic::{Request, Response, Status, Streaming};
 
-use super::{GrpcResult, Services, any_request, consistency_of, grpc_response, service};
+use super::{GrpcResult, Services, any_request, grpc_response, service};
 use crate::access::audit::AuditTrail;
 use crate::access::revocation;
 use crate::membership::{bootstrap, moves};
@@ -228,7 +229,7 @@ service! {
         &self,
         request: Request<admin::GetCertificateRulesRequest>,
     ) -> GrpcResult<admin::GetCertificateRulesResponse> {
-        let revoked = self.host.member()?.admin().revoked_certificates(consistency_of(&request)).await;
+        let revoked = self.host.member()?.admin().revoked_certificates(Consistency::of(&request)).await;
         let roles = self.host.config().access.certificates.to_string();
         let ports = self.host.security().credentials();
         let revoked_serials = ports.iter().flat_map(|port| port.own_limits().revoked_serials).collect();
@@ -240,7 +241,7 @@ service! {
         request: Request<admin::ListEventsRequest>,
     ) -> GrpcResult<admin::ListEventsResponse> {
         let is_operator = self.gate.is_operator(&request);
-        let (admin, consistency) = (self.host.member()?.admin(), consistency_of(&request));
+        let (admin, consistency) = (self.host.member()?.admin(), Consistency::of(&request));
         grpc_response(admin.list_events(request.into_inner(), is_operator, consistency).await)
     }
 
@@ -263,7 +264,7 @@ service! {
         request: Request<admin::ListRunningOutRequest>,
     ) -> GrpcResult<admin::ListRunningOutResponse> {
         let is_operator = self.gate.is_operator(&request);
-        let listed = running_out::list(&self.monitor, is_operator, consistency_of(&request));
+        let listed = running_out::list(&self.monitor, is_operator, Consistency::of(&request));
         listed.await.map(Response::new)
     }
 

@@ -4,7 +4,7 @@ use quorate_leadership::Consistency;
 use quorate_rpc::proto::quorate::doctor::{self, doctor_server::Doctor};
 use tonic::{Request, Response};
 
-use super::{GrpcResult, Services, consistency_of};
+use super::{GrpcResult, Services};
 use crate::monitor::doctor::{examine, examine_risks};
 
 #[tonic::async_trait]
@@ -14,7 +14,7 @@ impl Doctor for Services {
         request: Request<doctor::ExamineRequest>,
     ) -> GrpcResult<doctor::ExamineResponse> {
         let is_operator = self.gate.is_operator(&request);
-        let examined = examine(&self.monitor, is_operator, consistency_of(&request));
+        let examined = examine(&self.monitor, is_operator, Consistency::of(&request));
         examined.await.map(Response::new)
     }
 
@@ -22,7 +22,7 @@ impl Doctor for Services {
         &self,
         request: Request<doctor::ExamineRequest>,
     ) -> GrpcResult<doctor::ExamineResponse> {
-        let examined = examine_risks(&self.monitor, consistency_of(&request));
+        let examined = examine_risks(&self.monitor, Consistency::of(&request));
         examined.await.map(Response::new)
     }
 

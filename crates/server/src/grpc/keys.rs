@@ -4,11 +4,12 @@ mod content;
 
 use quorate_etcd_server::inspect::KeyScope;
 use quorate_etcd_server::{EtcdError, EtcdResult, merge_activity};
+use quorate_leadership::Consistency;
 use quorate_rpc::proto::quorate::keys::{self, keys_server::Keys};
 use quorate_rpc::proto::quorate::peer::ActivityRequest;
 use tonic::{Request, Response};
 
-use super::{GrpcResult, Services, consistency_of};
+use super::{GrpcResult, Services};
 
 pub use content::describe_value;
 
@@ -31,7 +32,7 @@ impl Keys for Services {
             self.host
                 .member()?
                 .etcd()
-                .usage(&scope, consistency_of(&request))
+                .usage(&scope, Consistency::of(&request))
                 .await,
         )
     }
@@ -83,7 +84,7 @@ impl Keys for Services {
         respond(
             replica
                 .etcd()
-                .list_keys(&scope, request.get_ref(), consistency_of(&request))
+                .list_keys(&scope, request.get_ref(), Consistency::of(&request))
                 .await,
         )
     }
@@ -100,7 +101,7 @@ impl Keys for Services {
                 .get_key(
                     &scope,
                     request.get_ref(),
-                    consistency_of(&request),
+                    Consistency::of(&request),
                     describe_value,
                 )
                 .await,

@@ -69,7 +69,7 @@ service! {
     }
 
     async fn heartbeat(&self, request: Request<node::HeartbeatRequest>) -> GrpcResult<node::HeartbeatResponse> {
-        let (coordinator, consistency) = (self.host.member()?.coordinator(), super::consistency_of(&request));
+        let (coordinator, consistency) = (self.host.member()?.coordinator(), quorate_leadership::Consistency::of(&request));
         let mut response = grpc_response(coordinator.heartbeat(request.into_inner(), consistency).await)?;
         response.get_mut().certificate_limits = revocation::limits(&self.host);
         Ok(response)

@@ -10,8 +10,9 @@ cd "$(dirname "$0")/.."
 . scripts/packages.sh
 compiler=${CXX:-c++}
 
-flags="-std=c++20 -O2 -fPIC -ffunction-sections -fdata-sections -fno-omit-frame-pointer
-    -march=x86-64-v2 -w -include cstdint -DNDEBUG -DLZ4=1 -DHAVE_ALIGNED_NEW
+# Quorate reads none of RocksDB's per-thread counters, and each of them costs a thread-local lookup for every key.
+flags="-std=c++20 -O2 -fPIC -fno-semantic-interposition -ffunction-sections -fdata-sections -fno-omit-frame-pointer
+    -march=x86-64-v2 -w -include cstdint -DNDEBUG -DNPERF_CONTEXT -DNIOSTATS_CONTEXT -DLZ4=1 -DHAVE_ALIGNED_NEW
     -DHAVE_UINT128_EXTENSION -DOS_LINUX -DROCKSDB_PLATFORM_POSIX -DROCKSDB_LIB_IO_POSIX
     -DROCKSDB_SCHED_GETCPU_PRESENT -DROCKSDB_AUXV_GETAUXVAL_PRESENT -DROCKSDB_FALLOCATE_PRESENT
     -DROCKSDB_RANGESYNC_PRESENT"

@@ -48,7 +48,7 @@ SCENARIO_OPTIONS := --out $(TARGET)/jepsen $(if $(filter dev,$(PROFILE)),--rate 
 FIGURES ?= $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/quorate/cost.json
 
 .DEFAULT_GOAL := help
-.PHONY: help setup build-setup lint-rust lint-scripts test-consensus test-nightly build quorate replica lab program programs demo demo-selftest up soak sim dist dist-test deny test test-slow test-ci test-all lint-replica lint-fuzz docs test-store cluster-test examples-test alerts-test browser-test test-faults faults-setup jepsen jepsen-smoke jepsen-selftest jepsen-compare jepsen-calm jepsen-stalled jepsen-distance fuzz http2-test jepsen-setup etcd-diff etcd-selftest etcd-replay etcdctl-test etcd-clients-test kubernetes-test milvus-test check-wire descriptors bench-api bench-backup bench-capacity bench-compaction bench-cost bench-etcd bench-large bench-milvus bench-scale bench-sidecar bench-store fmt lint clean-data datacoord-replay milvus milvus-demo deployments-test etcd-command-test kubeadm-join-test
+.PHONY: help setup build-setup lint-rust lint-scripts test-consensus test-nightly build quorate replica lab program programs demo demo-selftest up soak sim dist dist-test deny test test-slow test-ci test-all lint-replica lint-fuzz docs test-store cluster-test examples-test alerts-test browser-test test-faults faults-setup jepsen jepsen-smoke jepsen-selftest jepsen-compare jepsen-calm jepsen-stalled jepsen-distance fuzz http2-test jepsen-setup etcd-diff etcd-selftest etcd-replay etcdctl-test etcd-e2e-test etcd-clients-test kubernetes-test milvus-test check-wire descriptors bench-api bench-backup bench-capacity bench-compaction bench-cost bench-etcd bench-large bench-milvus bench-scale bench-sidecar bench-store fmt lint clean-data datacoord-replay milvus milvus-demo deployments-test etcd-command-test kubeadm-join-test
 
 help: ## list the targets
 	@echo "make TARGET, where TARGET is one of"
@@ -241,6 +241,9 @@ datacoord-replay: programs ## replay recorded DataCoord requests against new rep
 
 etcdctl-test: program ## run etcdctl against three replicas and three etcd members, and compare the output
 	@scripts/etcdctl-test.sh $(TARGET) $(QUORATE)
+
+etcd-e2e-test: program ## run etcd 3.5's own end-to-end tests with Quorate as their server; needs Go: ONLY=REGEX
+	@scripts/etcd-e2e-test.sh $(TARGET) $(QUORATE) $(if $(ONLY),'$(ONLY)')
 
 etcd-clients-test: program ## test etcd clients whose :authority is not a host name: ONLY=grpc,coredns
 	@scripts/etcd-clients-test.sh $(TARGET) $(QUORATE) $(if $(ONLY),--only $(ONLY))

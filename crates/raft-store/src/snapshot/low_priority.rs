@@ -3,8 +3,10 @@
 //!
 //! Invariant: a thread with lowered priority does no other work, because its priority cannot be raised again.
 
+use std::cell::Cell;
 use std::sync::LazyLock;
 use std::thread::{self, JoinHandle};
+use std::time::{Duration, Instant};
 
 use rustix::io;
 use rustix::process::{getpid, getpriority_process, setpriority_process};
@@ -14,6 +16,14 @@ const NICENESS: i32 = 9;
 /// The same for threads that serve calls. While processors are short, these get less than half as much time as
 /// Raft, which needs little.
 const NICENESS_OF_CALLS: i32 = 4;
+/// A yield that takes longer has let more than one write pass: the CPUs are saturated.
+const SLOW_YIELD: Duration = Duration::from_millis(1);
+/// After such a yield, a thread does not yield for this many times as long.
+const YIELD_BACKOFF: u32 = 4;
+
+thread_local! {
+    static NEXT_YIELD: Cell<Option<Instant>> = const { Cell::new(None) };
+}
 
 /// What the process was started with: `nice`, or `Nice=` of a unit. Its first thread keeps it longest.
 static OWN_NICENESS: LazyLock<io::Result<i32>> =
@@ -23,8 +33,17 @@ static OWN_NICENESS: LazyLock<io::Result<i32>> =
 ///
 /// Linux lets a thread go on until its next tick, up to 4 ms later, whatever its priority: a write, which
 /// goes through a dozen threads, would wait as often. Call it every tenth of a millisecond or so.
+///
+/// On saturated CPUs, each yield forfeits a whole time slice, and a replica would wait many times longer for its
+/// snapshot. So slow yields take at most a fifth of the time.
 pub(super) fn let_pass() {
+    let started = Instant::now();
+    if NEXT_YIELD.get().is_some_and(|next| started < next) {
+        return;
+    }
     thread::yield_now();
+    let took = started.elapsed();
+    NEXT_YIELD.set((took > SLOW_YIELD).then(|| started + took * (1 + YIELD_BACKOFF)));
 }
 
 /// Lowers the priority of this thread below that of everything ordinary on this machine, for good.

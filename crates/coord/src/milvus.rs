@@ -48,6 +48,6 @@ pub(crate) use prefix_copy::PrefixCopy;
 pub(crate) use registration::{Registration, put, register};
 pub use root_coord::{GrpcRootCoord, RootClock, RootCoord, RootCoordError};
 pub use settings::{BucketAccess, MilvusConfig, Mode};
-pub(crate) use store::{store_root, to_storage_config};
+pub(crate) use store::to_storage_config;
 pub(crate) use stored::SegmentKeys;
 pub(crate) use to_keys::{index_key, segment_keys};

@@ -244,7 +244,12 @@ impl Cluster {
 
     /// The commands of the cluster's binary, run against it.
     pub fn commands(&self) -> Commands {
-        Commands::new(&self.options.binary)
+        let variables = self.options.variables.iter();
+        variables
+            .filter(|(name, _)| name.starts_with("QUORATE_S3_"))
+            .fold(Commands::new(&self.options.binary), |all, (name, value)| {
+                all.with(name, value)
+            })
             .with("QUORATE_ENDPOINTS", self.endpoints().join(","))
             .with_tls(&self.options.tls)
     }

@@ -11,6 +11,7 @@ use std::time::Instant;
 
 use anyhow::Result;
 use futures::future::LocalBoxFuture;
+use quorate_binlog::ObjectStoreConfig;
 use serde::Serialize;
 
 use crate::cluster::{self, Cluster};
@@ -40,6 +41,8 @@ pub struct Options {
     pub rate: u32,
     /// Folder of the cluster; none: a temporary one, which is kept when something goes wrong.
     pub folder: Option<PathBuf>,
+    /// URL of the object store; none: a directory beside the replicas.
+    pub object_store: Option<String>,
     /// Whether data is damaged at the end, which the demo must notice.
     pub selftest: bool,
 }
@@ -142,6 +145,16 @@ async fn play(options: &Options, folder: &Path, file: PathBuf) -> Result<Outcome
         cluster::Options::in_folder(folder).data_node_arg("--sync-interval-ms", "1000");
     for (key, value) in SETTINGS {
         wanted = wanted.set(key, value);
+    }
+    if let Some(url) = &options.object_store {
+        ObjectStoreConfig::from_url(url).check_access()?;
+        wanted.object_store = Some(url.clone());
+        // The cluster's commands get only these variables of Quorate.
+        let own = std::env::vars_os()
+            .filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()));
+        wanted
+            .variables
+            .extend(own.filter(|(name, _)| name.starts_with("QUORATE_S3_")));
     }
     let cluster = Cluster::start(wanted).await?;
     let mut demo = stages::Demo::new(cluster, file, options.rate, started.elapsed());

@@ -4,9 +4,14 @@
 //! This is all that a replica needs. The file contents (Parquet, Arrow, HNSW) are handled by `quorate-binlog` and
 //! `quorate-index`.
 
+mod address;
+mod azure;
+mod bucket;
 pub mod check;
+mod client;
 mod credentials;
 mod error;
+mod google;
 pub mod index_params;
 pub mod open;
 pub mod owner;

@@ -1,8 +1,8 @@
-//! Configures and opens an object store: a local directory or S3.
+//! Configures and opens an object store: a local directory, S3, Azure Blob Storage or Google Cloud Storage.
 
 mod login;
-mod shareable;
 mod url_typo;
+mod variables;
 
 pub use login::without_login;
 
@@ -16,10 +16,12 @@ use object_store::local::LocalFileSystem;
 use object_store::path::Path;
 use percent_encoding::percent_decode_str;
 
+use crate::address::BucketAddress;
+use crate::client::{KEYS_IN_ADDRESS, Variables};
 use crate::error::BinlogError;
-use crate::s3;
+use crate::{azure, google, s3};
 
-/// Deadline of one request to S3 when nothing else is said.
+/// The default timeout of a request to a bucket.
 pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A value that is never printed, not even by `Debug`.
@@ -49,24 +51,47 @@ impl fmt::Debug for Secret {
     }
 }
 
-/// Which object store, and how to get at it. Everything but the URL is for S3; what is empty is
-/// taken from `QUORATE_S3_ENDPOINT`, `_REGION`, `_ACCESS_KEY`, `_SECRET_KEY` and `_ALLOW_HTTP`,
-/// then from the variables the AWS tools know.
+/// The API of a bucket.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Provider {
+    /// `s3://`: Amazon S3, and compatible servers.
+    S3,
+    /// `az://`: Azure Blob Storage.
+    Azure,
+    /// `gs://`: Google Cloud Storage.
+    Google,
+}
+
+impl Provider {
+    fn of_scheme(scheme: &str) -> Option<Self> {
+        match scheme {
+            "s3" => Some(Self::S3),
+            "az" => Some(Self::Azure),
+            "gs" => Some(Self::Google),
+            _ => None,
+        }
+    }
+}
+
+/// An object store and how to reach it. Everything but the URL is for buckets. Empty fields are taken from the
+/// provider's variables (`docs/object-store.md`).
 #[derive(Clone, PartialEq, Eq)]
 pub struct ObjectStoreConfig {
-    /// A path, `file:///path` or `s3://bucket/prefix`; empty = no object store.
+    /// A path, `file:///path`, or `s3://`, `az://` or `gs://bucket/prefix`; empty = no object store.
     pub url: String,
-    /// Address of an S3 server that is not Amazon's: `http://127.0.0.1:9000`. Without a scheme it is
+    /// The server, if not the provider's default: `http://127.0.0.1:9000`. Without a scheme it is
     /// https, or http where that is allowed.
     pub endpoint: String,
     /// Region, as far as the server cares.
     pub region: String,
-    /// Access key id.
+    /// Access key ID, or the storage account on Azure.
     pub access_key: String,
     /// Secret access key.
     pub secret_key: Secret,
     /// Whether requests may go unencrypted.
     pub allow_http: bool,
+    /// Whether S3 requests name the bucket in the host name, also where the endpoint does not call for it.
+    pub virtual_host: bool,
     /// Deadline of one request.
     pub timeout: Duration,
 }
@@ -80,6 +105,7 @@ impl fmt::Debug for ObjectStoreConfig {
             .field("access_key", &self.access_key)
             .field("secret_key", &self.secret_key)
             .field("allow_http", &self.allow_http)
+            .field("virtual_host", &self.virtual_host)
             .field("timeout", &self.timeout)
             .finish()
     }
@@ -94,6 +120,7 @@ impl Default for ObjectStoreConfig {
             access_key: String::new(),
             secret_key: Secret::default(),
             allow_http: false,
+            virtual_host: false,
             timeout: REQUEST_TIMEOUT,
         }
     }
@@ -102,11 +129,15 @@ impl Default for ObjectStoreConfig {
 /// A place in a bucket, and how it is reached.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BucketLocation {
+    /// Its API.
+    pub provider: Provider,
     /// The name of the bucket.
     pub bucket: String,
     /// What the names of all objects begin with; it can be empty.
     pub prefix: String,
-    /// The settings, with what the variables `QUORATE_S3_*` add.
+    /// Where the bucket is.
+    pub address: BucketAddress,
+    /// The settings, with what the variables add. Temporary keys are left out.
     pub access: ObjectStoreConfig,
 }
 
@@ -121,10 +152,10 @@ impl ObjectStoreConfig {
 
     /// Opens the object store and answers it with the root prefix below which files lie. A missing
     /// local folder is created; what is written there is synced to disk before it counts as
-    /// written, and folders below it go with the last file in them. An S3 server is not spoken to yet.
+    /// written, and folders below it go with the last file in them. No request is sent to a bucket yet.
     ///
     /// # Errors
-    /// The URL makes no sense, the folder cannot be made, or settings for S3 are missing.
+    /// The URL makes no sense, the folder cannot be made, or settings for the bucket are missing.
     pub fn open(&self) -> Result<(Arc<dyn ObjectStore>, Path), BinlogError> {
         match self.place()? {
             Place::Folder(folder) => {
@@ -136,13 +167,36 @@ impl ObjectStoreConfig {
                     .with_automatic_cleanup(true);
                 Ok((Arc::new(store), Path::default()))
             }
-            Place::S3 { bucket, prefix } => {
-                let variable = |name: &str| std::env::var(name).ok();
-                let store = s3::client(&self.filled(variable), bucket, variable)
-                    .map_err(|reason| self.wrong(reason))?;
-                Ok((store, prefix))
+            Place::Bucket(provider, bucket, prefix) => {
+                let variables = Variables(&|name| std::env::var(name).ok());
+                let place = self.location(provider, bucket, &prefix, variables)?;
+                let store = match provider {
+                    Provider::S3 => s3::client(&self.filled(variables), &place, variables),
+                    Provider::Azure => azure::client(&place, variables),
+                    Provider::Google => google::client(&place, variables),
+                };
+                Ok((store.map_err(|reason| self.wrong(reason))?, prefix))
             }
         }
+    }
+
+    /// The configuration for another URL. It keeps the endpoint and the keys, unless they are another provider's.
+    pub fn at(&self, url: &str) -> Self {
+        let other = Self {
+            timeout: self.timeout,
+            ..Self::from_url(url)
+        };
+        match self.provider() {
+            Some(own) if Some(own) != other.provider() => other,
+            _ => Self {
+                url: other.url,
+                ..self.clone()
+            },
+        }
+    }
+
+    fn provider(&self) -> Option<Provider> {
+        Provider::of_scheme(self.url.split_once("://")?.0)
     }
 
     /// The local folder the files lie in, if they do.
@@ -153,21 +207,51 @@ impl ObjectStoreConfig {
         }
     }
 
-    /// The bucket that the files lie in, if they do.
-    pub fn on_s3(&self) -> Option<BucketLocation> {
-        let Ok(Place::S3 { bucket, prefix }) = self.place() else {
-            return None;
+    /// The bucket and how to reach it; `None` for a directory. `variable` reads the environment.
+    ///
+    /// # Errors
+    /// The URL or the endpoint is invalid.
+    pub fn locate(
+        &self,
+        variable: impl Fn(&str) -> Option<String>,
+    ) -> Result<Option<BucketLocation>, BinlogError> {
+        let Place::Bucket(provider, bucket, prefix) = self.place()? else {
+            return Ok(None);
         };
-        Some(BucketLocation {
+        let place = self.location(provider, bucket, &prefix, Variables(&variable));
+        place.map(Some)
+    }
+
+    fn location(
+        &self,
+        provider: Provider,
+        bucket: &str,
+        prefix: &Path,
+        variables: Variables<'_>,
+    ) -> Result<BucketLocation, BinlogError> {
+        let access = self.resolved(variables);
+        let address = BucketAddress::of(provider, &access, bucket, variables);
+        Ok(BucketLocation {
+            provider,
             bucket: bucket.to_owned(),
             prefix: prefix.to_string(),
-            access: self.filled(|name| std::env::var(name).ok()),
+            address: address.map_err(|reason| self.wrong(reason))?,
+            access,
         })
+    }
+
+    /// The directory, or the prefix in the bucket. It is empty if the URL is invalid.
+    pub fn root(&self) -> String {
+        match self.place() {
+            Ok(Place::Folder(folder)) => folder.display().to_string(),
+            Ok(Place::Bucket(.., prefix)) => prefix.to_string(),
+            Err(_) => String::new(),
+        }
     }
 
     /// Whether it is a bucket as a whole: no object or prefix in it is named.
     pub fn is_whole_bucket(&self) -> bool {
-        matches!(self.place(), Ok(Place::S3 { prefix, .. }) if prefix.as_ref().is_empty())
+        matches!(self.place(), Ok(Place::Bucket(.., prefix)) if prefix.as_ref().is_empty())
     }
 
     /// Whether the address makes sense, without a look at what is there.
@@ -178,7 +262,7 @@ impl ObjectStoreConfig {
         self.place().map(drop)
     }
 
-    /// Whether it could be opened here: the address makes sense, and for S3 there are an endpoint and credentials that
+    /// Whether it could be opened here: the address makes sense, and for a bucket there are an endpoint and credentials that
     /// can be used. Nothing is made, and no server is spoken to.
     ///
     /// # Errors
@@ -186,7 +270,7 @@ impl ObjectStoreConfig {
     pub fn check_access(&self) -> Result<(), BinlogError> {
         match self.place()? {
             Place::Folder(_) => Ok(()),
-            Place::S3 { .. } => self.open().map(drop),
+            Place::Bucket(..) => self.open().map(drop),
         }
     }
 
@@ -202,24 +286,26 @@ impl ObjectStoreConfig {
                     self.wrong("a file URL needs three slashes and an absolute path".into())
                 );
             }
-            Some(("s3", rest)) => {
+            Some((scheme, rest)) if let Some(provider) = self.provider() => {
                 if login::has_login(rest) {
-                    return Err(self.wrong(s3::KEYS_IN_ADDRESS.into()));
+                    return Err(self.wrong(KEYS_IN_ADDRESS.into()));
                 }
                 let (bucket, prefix) = rest.split_once('/').unwrap_or((rest, ""));
                 if bucket.is_empty() {
-                    return Err(self.wrong("the URL has no bucket; use s3://bucket/prefix".into()));
+                    return Err(self.wrong(format!(
+                        "the URL has no bucket; use {scheme}://bucket/prefix"
+                    )));
                 }
                 if let Some(problem) = url_typo::wrong_bucket(bucket) {
                     return Err(self.wrong(problem));
                 }
                 let prefix = Path::parse(prefix).map_err(|error| self.wrong(error.to_string()))?;
-                return Ok(Place::S3 { bucket, prefix });
+                return Ok(Place::Bucket(provider, bucket, prefix));
             }
             Some((scheme, _)) => {
                 return Err(self.wrong(format!(
-                    "scheme {scheme:?} is not supported; use a path, file:///path or \
-                     s3://bucket/prefix"
+                    "scheme {scheme:?} is not supported; use a path, file:///path, s3://bucket/prefix, \
+                     az://container/prefix or gs://bucket/prefix"
                 )));
             }
         };
@@ -240,24 +326,6 @@ impl ObjectStoreConfig {
             reason,
         }
     }
-
-    /// Fills in what is empty from the variables `QUORATE_S3_*`.
-    fn filled(&self, variable: impl Fn(&str) -> Option<String>) -> Self {
-        let fill = |own: &str, name: &str| match own {
-            "" => variable(name).unwrap_or_default(),
-            own => own.to_owned(),
-        };
-        let truth = |text: String| matches!(text.trim(), "1" | "true" | "yes");
-        Self {
-            url: self.url.clone(),
-            endpoint: fill(&self.endpoint, "QUORATE_S3_ENDPOINT"),
-            region: fill(&self.region, "QUORATE_S3_REGION"),
-            access_key: fill(&self.access_key, "QUORATE_S3_ACCESS_KEY"),
-            secret_key: Secret(fill(self.secret_key.reveal(), "QUORATE_S3_SECRET_KEY")),
-            allow_http: self.allow_http || variable("QUORATE_S3_ALLOW_HTTP").is_some_and(truth),
-            timeout: self.timeout,
-        }
-    }
 }
 
 /// The path of a file URL. If a folder with the encoded name exists, that one is meant.
@@ -271,7 +339,8 @@ fn decoded(path: &str) -> PathBuf {
 
 enum Place<'a> {
     Folder(PathBuf),
-    S3 { bucket: &'a str, prefix: Path },
+    /// With the bucket's name, and the prefix.
+    Bucket(Provider, &'a str, Path),
 }
 
 #[cfg(test)]
@@ -338,6 +407,8 @@ mod tests {
             ("s3://my bucket", "not a valid bucket name"),
             ("s3://bucket/a//b", "empty"),
             ("S3://bucket", "not supported"),
+            ("az:container", "az://container/prefix"),
+            ("gs//bucket", "gs://bucket/prefix"),
         ] {
             let config = ObjectStoreConfig::from_url(address);
             let error = config.open().unwrap_err().to_string();
@@ -400,10 +471,18 @@ mod tests {
             allow_http: false,
             ..on_s3()
         }
-        .filled(variables);
+        .filled(Variables(&variables));
         assert_eq!(filled.endpoint, "http://127.0.0.1:9");
         assert_eq!(filled.region, "mars-1");
         assert!(filled.allow_http);
+    }
+
+    #[test]
+    fn keys_never_go_to_another_provider() {
+        assert_eq!(on_s3().at("s3://backups").access_key, "key");
+        for url in ["az://backups", "gs://backups"] {
+            assert_eq!(on_s3().at(url), ObjectStoreConfig::from_url(url));
+        }
     }
 
     #[test]

@@ -348,12 +348,9 @@ impl Config {
         }
     }
 
-    /// The configuration for the directory or bucket at `url`, with the object store's S3 settings.
+    /// The configuration for the directory or bucket at `url`, with the object store's settings.
     pub fn store_at(&self, url: &str) -> ObjectStoreConfig {
-        ObjectStoreConfig {
-            url: url.to_owned(),
-            ..self.object_store.clone()
-        }
+        self.object_store.at(url)
     }
 
     /// Returns a warning if the backup target is inside the data directory, and would be lost with it.

@@ -5,7 +5,7 @@
 //! state and polls their nodes.
 //!
 //! All kinds share `dispatch` and `poll`, which handle slots, attempts, timeouts, requeuing, backoff and cleanup. Each
-//! kind implements [`JobKind`] in its own file (see `CONTRIBUTING.md`).
+//! kind implements [`JobKind`] in its own file (see `crates/README.md`).
 
 pub(crate) mod analyze;
 pub(crate) mod compaction;

@@ -27,7 +27,7 @@ use tokio::time::Instant;
 use crate::coordinator::Coordinator;
 use crate::error::{ApiError, Result};
 use crate::leader::Scope;
-use crate::milvus::{MilvusKeys, settle_changes, store_root};
+use crate::milvus::{MilvusKeys, settle_changes};
 use catalog::Catalog;
 
 /// A call ends soon after this time, so that its caller sees progress.
@@ -129,7 +129,7 @@ impl Coordinator {
             coordinator: self,
             scope: &scope,
             keys: MilvusKeys::new(&root_path),
-            root: store_root(&settings.object_store),
+            root: settings.object_store.root(),
             dry_run: request.dry_run,
             check_files: request.check_files,
             progress,

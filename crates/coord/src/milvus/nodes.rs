@@ -30,7 +30,7 @@ use tokio::time::Instant;
 use super::keys::common_engine_version;
 use crate::coordinator::Coordinator;
 use crate::leader::Scope;
-use crate::milvus::{MilvusKeys, keys_below, store_root, to_storage_config};
+use crate::milvus::{MilvusKeys, keys_below, to_storage_config};
 use crate::outbound::{DataNodes, NodeError};
 use quorate_etcd_server::change_as_leader;
 
@@ -380,13 +380,17 @@ impl DataNodes for MilvusNodes {
             let coordinator = within(address, timeout, async { self.coordinator() }).await?;
             let settings = coordinator.settings();
             let store = &settings.object_store;
-            let root = store_root(store);
+            let root = store.root();
             request.index_file_prefix = format!("{root}/{}", request.index_file_prefix);
             let variable = |name: &str| std::env::var(name).ok();
-            request.storage_config = settings
-                .mode
-                .milvus()
-                .map(|it| to_storage_config(store, &it.bucket, variable));
+            let milvus = settings.mode.milvus();
+            request.storage_config = milvus
+                .map(|it| to_storage_config(store, &it.bucket, variable))
+                .transpose()
+                .map_err(|error| NodeError {
+                    address: address.to_owned(),
+                    problem: error.to_string(),
+                })?;
             request.current_index_version =
                 within(address, timeout, engine_version(&coordinator)).await?;
             // It keeps an earlier version of the build, and would refuse this one.

@@ -4,8 +4,6 @@ use quorate_meta::plan::PlanPolicy;
 use quorate_meta::plan::compact::Packing;
 use quorate_objects::ObjectStoreConfig;
 
-use super::store_root;
-
 /// Whom the coordinator works for.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Mode {
@@ -45,6 +43,13 @@ pub struct BucketAccess {
     pub use_iam: Option<bool>,
     /// `minio.iamEndpoint`.
     pub iam_endpoint: String,
+}
+
+impl BucketAccess {
+    /// Whether Milvus puts the bucket's name into the host name.
+    pub fn has_virtual_host(&self) -> bool {
+        self.use_virtual_host || matches!(self.cloud_provider.as_str(), "aliyun" | "tencent")
+    }
 }
 
 impl Default for MilvusConfig {
@@ -109,7 +114,7 @@ impl Mode {
 
     /// The prefix of the index file paths in responses. Milvus's query nodes need it; Quorate's readers add it themselves.
     pub(crate) fn file_root(&self, store: &ObjectStoreConfig) -> Option<String> {
-        self.milvus().map(|_| store_root(store))
+        self.milvus().map(|_| store.root())
     }
 
     /// Gives the planners the rules of this mode. Milvus's data nodes neither sort nor cluster.

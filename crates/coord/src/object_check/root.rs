@@ -9,7 +9,6 @@ use quorate_objects::{IndexPath, LogPath};
 
 use crate::coordinator::Coordinator;
 use crate::error::{ApiError, Result};
-use crate::milvus::store_root;
 
 impl Coordinator {
     /// Checks that the root in each path is the object store, where the file check and garbage collection look. A node
@@ -32,7 +31,7 @@ impl Coordinator {
                 samples.entry(root.trim_end_matches('/')).or_insert(below);
             }
         }
-        samples.retain(|root, _| *root != store_root(&settings.object_store).trim_end_matches('/'));
+        samples.retain(|root, _| *root != settings.object_store.root().trim_end_matches('/'));
         let expected = samples.values().map(|path| ExpectedFile {
             path: path.clone(),
             size: ExpectedSize::AtLeast(0),

@@ -15,7 +15,9 @@ pub fn without_login(address: &str) -> String {
         Some((login, place)) if has_login(login) || !login.contains('/') => {
             format!("{scheme}://…@{place}")
         }
-        None if scheme == "s3" && has_login(rest) => format!("{scheme}://…"),
+        None if super::Provider::of_scheme(scheme).is_some() && has_login(rest) => {
+            format!("{scheme}://…")
+        }
         _ => address.to_owned(),
     }
 }

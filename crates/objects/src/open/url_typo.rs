@@ -40,13 +40,15 @@ pub(super) fn url_typo(address: &str) -> Option<String> {
     let first = path.split('/').next().unwrap_or_default();
     let has_more = path.len() > first.len();
     let (before, after) = first.split_once(':').unwrap_or((first, ""));
-    let is_ours = |name: &str| ["s3", "file"].contains(&name.to_ascii_lowercase().as_str());
+    let is_ours =
+        |name: &str| ["s3", "az", "gs", "file"].contains(&name.to_ascii_lowercase().as_str());
     let is_scheme = first.contains(':')
         && (is_ours(before) || (has_more && after.is_empty() && before.len() > 1));
     let is_port = has_more && after.len() > 2 && after.bytes().all(|b| b.is_ascii_digit());
     if is_scheme || is_port || (is_ours(first) && path[first.len()..].starts_with("//")) {
         return Some(format!(
-            "it would create a directory called {first:?}; use s3://bucket/prefix, or ./{path} for a directory"
+            "it would create a directory called {first:?}; use s3://bucket/prefix, az://container/prefix or \
+             gs://bucket/prefix, or ./{path} for a directory"
         ));
     }
     None

@@ -27,7 +27,7 @@ pub(crate) struct Args {
     /// Listen address for /healthz, /readyz and /metrics, without TLS. Default: disabled
     #[arg(long, env = "QUORATE_DATANODE_HEALTH_LISTEN", value_name = "IP:PORT")]
     health_listen: Option<SocketAddr>,
-    /// Object store for rows and indexes: a path, file:///path or s3://bucket/prefix. Default: data/objects
+    /// Object store for rows and indexes: a path, or s3://, az:// or gs://bucket/prefix. Default: data/objects
     #[arg(long, env = "QUORATE_OBJECT_STORE")]
     object_store: Option<String>,
     /// Maximum size of the row buffer, in MiB; writers block while it is full

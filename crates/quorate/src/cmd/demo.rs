@@ -18,6 +18,10 @@ pub(crate) struct Args {
     /// Directory for the cluster, kept after the demo. Default: a temporary directory
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
+    /// Object store to try: a prefix that no cluster uses, such as s3://bucket/demo. Its objects are kept. Default: a
+    /// directory
+    #[arg(long, value_name = "URL", conflicts_with = "selftest")]
+    object_store: Option<String>,
     /// Afterwards, corrupt the stored data in four ways and check that the demo detects each
     #[arg(long)]
     selftest: bool,
@@ -28,6 +32,7 @@ pub(crate) async fn run(args: Args) -> Result<CommandOutput, CliError> {
         file: args.file,
         rate: args.rate,
         folder: args.data_dir,
+        object_store: args.object_store,
         selftest: args.selftest,
     };
     let outcome = demo::run(options).await?;

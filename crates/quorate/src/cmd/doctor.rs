@@ -36,7 +36,8 @@ pub(crate) struct Args {
     /// Milvus's etcd.rootPath. Default: every deployment that is found
     #[arg(long, value_name = "PATH")]
     root_path: Option<String>,
-    /// Check the files when Milvus runs its own DataCoord: s3://BUCKET/ROOT (its minio.rootPath) or a directory
+    /// Check the files when Milvus runs its own DataCoord: s3://, az:// or gs://BUCKET/ROOT (its minio.rootPath), or a
+    /// directory
     #[arg(long, value_name = "URL")]
     object_store: Option<String>,
     /// Skip the check of files, which sends about one request for each

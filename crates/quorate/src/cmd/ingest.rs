@@ -48,7 +48,7 @@ pub(crate) struct Args {
     /// After loading, delete this fraction of the rows (0 to 1); the same file always selects the same rows
     #[arg(long, value_name = "F", value_parser = fraction)]
     delete_fraction: Option<f64>,
-    /// Object store to use instead of the cluster's: a path, file:///path or s3://bucket/prefix
+    /// Object store to use instead of the cluster's: a path, or s3://, az:// or gs://bucket/prefix
     ///
     /// It is read only if the file was loaded before and some of its rows have since been deleted or expired.
     #[arg(long, env = "QUORATE_OBJECT_STORE", value_name = "URL")]

@@ -68,7 +68,7 @@ pub(crate) struct Args {
     /// Also run an exact search, and report the index's recall. Always enabled with -o table
     #[arg(long)]
     recall: bool,
-    /// Object store to use instead of the cluster's: a path, file:///path or s3://bucket/prefix
+    /// Object store to use instead of the cluster's: a path, or s3://, az:// or gs://bucket/prefix
     #[arg(long, env = "QUORATE_OBJECT_STORE", value_name = "URL")]
     object_store: Option<String>,
 }

@@ -27,7 +27,7 @@ pub(crate) struct Args {
     /// Compare only the rows of this partition
     #[arg(long)]
     partition: Option<String>,
-    /// Object store to use instead of the cluster's: a path, file:///path or s3://bucket/prefix
+    /// Object store to use instead of the cluster's: a path, or s3://, az:// or gs://bucket/prefix
     #[arg(long, env = "QUORATE_OBJECT_STORE", value_name = "URL")]
     object_store: Option<String>,
     /// Primary key column. Default: the same as for `ingest`

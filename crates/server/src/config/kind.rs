@@ -288,6 +288,26 @@ impl Kind<String> for HostPort {
     }
 }
 
+/// One or more addresses, kept as text with commas.
+pub(super) struct HostPorts;
+
+impl Describe for HostPorts {
+    fn describe(&self) -> String {
+        "host:port, …".to_owned()
+    }
+}
+
+impl Kind<String> for HostPorts {
+    fn read(&self, text: &str) -> Result<String, ValueError> {
+        let each = text.split(',').map(|address| HostPort.read(address));
+        Ok(each.collect::<Result<Vec<_>, _>>()?.join(","))
+    }
+
+    fn show(&self, value: &String) -> String {
+        value.clone()
+    }
+}
+
 /// A member list, of which the peer addresses count.
 pub(super) struct Members;
 

@@ -116,6 +116,8 @@ pub fn read<V: Into<OsString>>(
     }
     loaded.apply_milvus_defaults();
     loaded.config.apply_certs_dir();
+    loaded.config.choose_client_address();
+    loaded.config.object_store.virtual_host = loaded.config.milvus.bucket.has_virtual_host();
     let timeouts = ["quorate.raft.electionMin", "quorate.raft.electionMax"];
     loaded.config.raft.follows_round_trip =
         !timeouts.iter().any(|key| loaded.given.contains_key(key));

@@ -1,14 +1,22 @@
 //! TLS for this replica's ports and outgoing connections, built from the configured files.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use quorate_rpc::channel::{ChannelOptions, is_wildcard};
 use quorate_rpc::tls::{Certificate, TlsCredentials, TlsError, TlsOptions};
-use quorate_rpc::{ServerTls, with_causes};
+use quorate_rpc::{ServerTls, TlsFiles, with_causes};
 
 use crate::ServerError;
 use crate::config::{Config, ConfigError, self_signed};
+
+/// The certificate's file and the address's host, if the certificate can be read and is not valid for that host.
+fn mismatch<'a>(files: &TlsFiles, address: &'a str) -> Option<(PathBuf, &'a str)> {
+    let host = address.rsplit_once(':')?.0.trim_matches(['[', ']']);
+    let chain = Certificate::read(files.cert.as_ref().filter(|it| it.is_file())?).ok()?;
+    let own = chain.into_iter().next()?;
+    (!own.is_for_host(host)).then_some((own.file, host))
+}
 
 impl Config {
     /// Whether replicas use TLS without verifying each other's certificates.
@@ -24,6 +32,14 @@ impl Config {
         }
     }
 
+    /// Of several advertised client addresses, keeps the first that clients can verify.
+    pub(super) fn choose_client_address(&mut self) {
+        let is_usable = |address: &&str| mismatch(&self.client_tls, address).is_none();
+        let mut listed = self.advertise_client.split(',');
+        let chosen = listed.clone().find(is_usable).or(listed.next());
+        self.advertise_client = chosen.unwrap_or_default().to_owned();
+    }
+
     /// Warnings about certificates that are not valid for the advertised host, where that is verified.
     pub(super) fn host_mismatches(&self) -> impl Iterator<Item = String> {
         let client = ("client", &self.client_tls, self.client_addr());
@@ -33,15 +49,12 @@ impl Config {
             (!self.peer_common_names.is_empty()).then_some(peer),
         ];
         ports.into_iter().flatten().filter_map(|(port, files, address)| {
-            let host = address.rsplit_once(':')?.0.trim_matches(['[', ']']);
-            let own = Certificate::read(files.cert.as_ref().filter(|it| it.is_file())?).ok()?.into_iter().next()?;
-            (!own.is_for_host(host) && !is_wildcard(&address)).then(|| {
-                format!(
-                    "{} is not valid for {host}, so connections to {address} fail; use this host's certificate, or \
-                     correct quorate.advertise.{port}",
-                    own.file.display()
-                )
-            })
+            let (file, host) = mismatch(files, &address).filter(|_| !is_wildcard(&address))?;
+            Some(format!(
+                "{} is not valid for {host}, so connections to {address} fail; use this host's certificate, or \
+                 correct quorate.advertise.{port}",
+                file.display()
+            ))
         })
     }
 

@@ -17,7 +17,7 @@ const DROP_TOLERANCE: Duration = Duration::from_secs(24 * 3600);
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
-    /// Backup location: a directory, file:///directory or s3://bucket/prefix. Default: the replica's
+    /// Backup location: a directory, or s3://, az:// or gs://bucket/prefix. Default: the replica's
     /// quorate.snapshot.target
     url: Option<String>,
     /// How long deleted files are retained; older snapshots are listed as "metadata only". Default: the value recorded

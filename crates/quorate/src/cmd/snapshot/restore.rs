@@ -33,7 +33,7 @@ const UNIX_TIME_MIN: u64 = 1_500_000_000;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
-    /// A backup target or a snapshot file (a path, file:///path or s3://bucket/key), or a stopped replica's data
+    /// A backup target or a snapshot file (a path, or s3://, az:// or gs://bucket/key), or a stopped replica's data
     /// directory. Default: the replica's quorate.snapshot.target
     #[arg(value_name = "TARGET|FILE|DIR")]
     file: Option<String>,

@@ -29,7 +29,7 @@ const FRAME_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
-    /// Output file: a path, file:///path, s3://bucket/key, or `-` for stdout. An existing file is replaced once the new
+    /// Output file: a path, s3://, az:// or gs://bucket/key, or `-` for stdout. An existing file is replaced once the new
     /// one is complete
     file: String,
     /// Include at least this log index, waiting for the replica to apply it if necessary

@@ -10,7 +10,7 @@ use crate::error::CliError;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
-    /// Snapshot file: a path, file:///path or s3://bucket/key
+    /// Snapshot file: a path, or s3://, az:// or gs://bucket/key
     file: String,
     #[command(flatten)]
     access: access::Args,

@@ -23,7 +23,7 @@ const REST_MAX: Duration = Duration::from_secs(1);
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
-    /// Backup location: a directory, file:///directory or s3://bucket/prefix. Default: the replica's
+    /// Backup location: a directory, or s3://, az:// or gs://bucket/prefix. Default: the replica's
     /// quorate.snapshot.target
     #[arg(value_name = "TARGET")]
     url: Option<String>,

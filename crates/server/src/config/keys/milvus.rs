@@ -53,21 +53,21 @@ pub(super) static KEYS: &[Key] = &[
         Immediately,
         Text,
         milvus.bucket.cloud_provider,
-        "with Milvus on S3: cloud provider passed to index nodes, such as aws, gcp or aliyun"
+        "the S3 provider, for index nodes: aws, gcp, aliyun or tencent; the last two imply minio.useVirtualHost"
     ),
     key!(
         "minio.useVirtualHost",
         Immediately,
         Switch,
         milvus.bucket.use_virtual_host,
-        "with Milvus on S3: index nodes use virtual-hosted-style bucket addresses"
+        "use virtual-hosted-style S3 addresses; for the requests of replicas, a change needs a restart"
     ),
     key!(
         "minio.useIAM",
         Immediately,
         Maybe(Switch),
         milvus.bucket.use_iam,
-        "with Milvus on S3: index nodes use their IAM role and do not receive the replica's access keys"
+        "with Milvus: index nodes use their IAM role or workload identity, and do not receive the replica's access keys"
     )
     .unset("true without static access keys"),
     key!(

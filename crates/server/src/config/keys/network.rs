@@ -3,8 +3,8 @@
 use super::{Field, Key, TakesEffect};
 use crate::config::calls::MEMORY_MIN;
 use crate::config::kind::{
-    Address, Describe, HostPort, Hosts, Kind, List, MANY, Maybe, PORT, Parsed, Path, Roles, Switch,
-    Text, Time, count, size_from,
+    Address, Describe, HostPort, HostPorts, Hosts, Kind, List, MANY, Maybe, PORT, Parsed, Path,
+    Roles, Switch, Text, Time, count, size_from,
 };
 use crate::config::parse::S;
 
@@ -83,9 +83,9 @@ pub(super) static KEYS: &[Key] = &[
     key!(
         "quorate.advertise.client",
         AfterRestart,
-        HostPort,
+        HostPorts,
         advertise_client,
-        "address advertised to clients"
+        "address advertised to clients; of several, the first for which the client port's certificate is valid"
     )
     .unset("listen.client"),
     key!(

@@ -59,14 +59,14 @@ pub(super) static KEYS: &[Key] = &[
         AfterRestart,
         Text,
         object_store.url,
-        "object store of the data nodes: a path, file:///path or s3://bucket/prefix; if unset, garbage is not collected"
+        "object store of the data nodes: a path, file:///path, s3://bucket/prefix, az://… or gs://…; if unset, garbage is not collected"
     ).unset("QUORATE_OBJECT_STORE"),
     key!(
         "quorate.objectStore.endpoint",
         AfterRestart,
         Text,
         object_store.endpoint,
-        "endpoint of an S3-compatible server other than Amazon S3"
+        "endpoint of the object store, unless it is the default of AWS, Azure or Google"
     ).unset("QUORATE_S3_ENDPOINT"),
     key!(
         "quorate.objectStore.region",
@@ -80,7 +80,7 @@ pub(super) static KEYS: &[Key] = &[
         AfterRestart,
         Text,
         object_store.access_key,
-        "access key ID"
+        "access key ID, or the storage account on Azure"
     ).unset("QUORATE_S3_ACCESS_KEY"),
     key!(
         "quorate.objectStore.secretKey",
@@ -115,7 +115,7 @@ pub(super) static KEYS: &[Key] = &[
         AfterRestart,
         Text,
         snapshot.target,
-        "where the leader saves snapshots and archives the Raft log: a directory shared by all replicas, or s3://bucket/prefix using the quorate.objectStore settings; if unset, no backups are made"
+        "where the leader saves snapshots and archives the Raft log: a directory shared by all replicas, or a bucket, as in quorate.objectStore.url; if unset, no backups are made"
     ),
     key!(
         "quorate.snapshot.keep",

@@ -216,6 +216,7 @@ async fn run_child(replica: &Replica, scratch: &Path) -> io::Result<Output> {
             "quorate.objectStore.allowHttp",
             store.allow_http.to_string(),
         ),
+        ("minio.useVirtualHost", store.virtual_host.to_string()),
         (
             "quorate.objectStore.timeout",
             format!("{}ms", store.timeout.as_millis()),

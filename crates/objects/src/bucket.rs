@@ -11,7 +11,6 @@ use std::sync::OnceLock;
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::stream::{self, BoxStream, StreamExt, TryStreamExt};
-use object_store::aws::{AmazonS3, AmazonS3Builder};
 use object_store::list::{PaginatedListOptions, PaginatedListStore};
 use object_store::path::{self, Path};
 use object_store::{
@@ -24,35 +23,42 @@ const FEWER_KEYS: usize = 256;
 /// Sorts after all characters that keys consist of.
 const LAST_CHAR: char = '\u{10FFFD}';
 
-/// An S3 client whose listings leave out the keys that `object_store` cannot name.
-pub(super) struct Bucket {
-    client: AmazonS3,
-    /// A bucket with Object Lock rejects uploads without a checksum, and some other servers reject those with one. So
-    /// a client that sends checksums is built after a rejected upload, and kept if the repeated upload succeeds.
-    checksummed: (AmazonS3Builder, OnceLock<AmazonS3>),
+type Build<S> = Box<dyn Fn() -> Result<S> + Send + Sync>;
+
+/// A client whose listings leave out the keys that `object_store` cannot name.
+pub(crate) struct Bucket<S> {
+    client: S,
+    /// An S3 bucket with Object Lock rejects uploads without a checksum, and some other servers reject those with one.
+    /// So a client that sends checksums is built after a rejected upload, and kept if the repeated upload succeeds.
+    checksummed: (Option<Build<S>>, OnceLock<S>),
 }
 
-impl Bucket {
-    pub fn new(client: AmazonS3, checksummed: AmazonS3Builder) -> Self {
+impl<S> Bucket<S> {
+    pub fn new(client: S) -> Self {
         Self {
             client,
-            checksummed: (checksummed, OnceLock::new()),
+            checksummed: (None, OnceLock::new()),
         }
     }
 
-    fn uploader(&self) -> &AmazonS3 {
+    pub fn with_checksums(mut self, build: impl Fn() -> Result<S> + Send + Sync + 'static) -> Self {
+        self.checksummed.0 = Some(Box::new(build));
+        self
+    }
+
+    fn uploader(&self) -> &S {
         self.checksummed.1.get().unwrap_or(&self.client)
     }
 }
 
-impl fmt::Debug for Bucket {
-    // The builder has the secret key.
+impl<S: fmt::Display> fmt::Debug for Bucket<S> {
+    // The client may show its secret key.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Display::fmt(self, f)
     }
 }
 
-impl fmt::Display for Bucket {
+impl<S: fmt::Display> fmt::Display for Bucket<S> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Display::fmt(&self.client, f)
     }
@@ -96,7 +102,11 @@ impl<S: PaginatedListStore> Place<S> {
             };
             let listing = self.store.list_paginated(self.prefix.as_deref(), options);
             let error = match listing.await {
-                Ok(page) => {
+                Ok(mut page) => {
+                    // Azurite ignores the offset.
+                    let offset = self.offset.as_deref().unwrap_or_default();
+                    let objects = &mut page.result.objects;
+                    objects.retain(|object| object.location.as_ref() > offset);
                     self.page_token = page.page_token;
                     self.ended = self.page_token.is_none();
                     return Ok(Some(page.result));
@@ -107,6 +117,8 @@ impl<S: PaginatedListStore> Place<S> {
                 return Err(error);
             };
             match self.max_keys {
+                // The server ignores the offset, so the key cannot be skipped.
+                Some(1) if self.offset == Some(behind(key)) => return Err(error),
                 // The page had one key, so this is the one that cannot be named.
                 Some(1) => {
                     tracing::debug!(key, "skipping an object with an unsupported key");
@@ -155,26 +167,26 @@ fn objects<S: PaginatedListStore>(place: Place<S>) -> BoxStream<'static, Result<
 }
 
 #[async_trait]
-impl ObjectStore for Bucket {
+impl<S: ObjectStore + PaginatedListStore + Clone> ObjectStore for Bucket<S> {
     async fn put_opts(
         &self,
         location: &Path,
         payload: PutPayload,
         options: PutOptions,
     ) -> Result<PutResult> {
-        let (builder, kept) = &self.checksummed;
-        let is_first_choice = kept.get().is_none();
+        let (build, kept) = &self.checksummed;
+        let second_choice = build.as_ref().filter(|_| kept.get().is_none());
         let first = self
             .uploader()
             .put_opts(location, payload.clone(), options.clone());
-        match first.await {
+        match (first.await, second_choice) {
             // The client does not expose the status code.
-            Err(error) if is_first_choice && error.to_string().contains("400 Bad Request") => {
-                let client = builder.clone().build()?;
+            (Err(error), Some(build)) if error.to_string().contains("400 Bad Request") => {
+                let client = build()?;
                 let second = client.put_opts(location, payload, options).await;
                 second.inspect(|_| drop(kept.set(client))).or(Err(error))
             }
-            result => result,
+            (result, _) => result,
         }
     }
 

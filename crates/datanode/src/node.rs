@@ -244,12 +244,12 @@ impl DataNode {
 
     async fn begin(config: Config) -> Result<DataNode, Error> {
         config.check()?;
-        let (listener, local_addr) = listen(config.listen).await?;
+        let (listener, local_addr) = listen(config.listen)?;
         let health_port = match config.listen_health {
             Some(address) => {
                 // What is counted before is lost.
                 quorate_rpc::health::start_recording(&metrics::declared());
-                Some(listen(address).await?)
+                Some(listen(address)?)
             }
             None => None,
         };
@@ -395,9 +395,9 @@ impl DataNode {
     }
 }
 
-async fn listen(address: SocketAddr) -> Result<(TcpListener, SocketAddr), Error> {
+fn listen(address: SocketAddr) -> Result<(TcpListener, SocketAddr), Error> {
     let failed = |source| Error::Listen { address, source };
-    let listener = TcpListener::bind(address).await.map_err(failed)?;
+    let listener = quorate_rpc::socket::listen(address).map_err(failed)?;
     let local_addr = listener.local_addr().map_err(failed)?;
     Ok((listener, local_addr))
 }

@@ -19,9 +19,8 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use quorate_rpc::ServerTls;
-use quorate_rpc::socket::Listener;
+use quorate_rpc::socket::{Listener, listen};
 use quorate_runtime::tasks::run_essential;
-use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
@@ -78,7 +77,7 @@ fn listen_error(
 
 async fn bind(socket: &Socket, purpose: &'static str) -> Result<Listener, ServerError> {
     let bound = match socket {
-        Socket::Tcp(address) => TcpListener::bind(address).await.map(Listener::from),
+        Socket::Tcp(address) => listen(*address).map(Listener::from),
         Socket::Unix(path) => Listener::bind_unix(path).await,
     };
     bound.map_err(listen_error(socket, purpose))
@@ -91,7 +90,8 @@ async fn bind_all(
 ) -> Result<Vec<(Listener, Transport)>, ServerError> {
     let mut bound = Vec::new();
     for (at, url) in urls.iter().enumerate() {
-        if urls[..at].iter().any(|other| other.socket == url.socket) {
+        let is_repeated = urls[..at].iter().any(|other| other.socket == url.socket);
+        if is_repeated || urls.iter().any(|other| other.includes_ipv6(url)) {
             continue;
         }
         let transport = match url.has_tls {

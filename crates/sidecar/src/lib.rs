@@ -77,13 +77,13 @@ pub fn run(
     Box::pin(serve(config, stop))
 }
 
-async fn bind(name: &'static str, address: SocketAddr) -> Result<TcpListener, SidecarError> {
+fn bind(name: &'static str, address: SocketAddr) -> Result<TcpListener, SidecarError> {
     let failed = |error| SidecarError::Listen {
         name,
         address,
         error,
     };
-    let listener = TcpListener::bind(address).await.map_err(failed)?;
+    let listener = quorate_rpc::socket::listen(address).map_err(failed)?;
     let address = listener.local_addr().map_err(failed)?;
     tracing::info!(port = name, %address, "listening");
     Ok(listener)
@@ -102,9 +102,9 @@ fn connection_limit(wanted: usize) -> usize {
 
 async fn serve(config: Config, stop: CancellationToken) -> Result<(), SidecarError> {
     health::start_recording(&METRICS.iter().collect::<Vec<_>>());
-    let etcd = bind(Port::Etcd.name(), config.listen_etcd).await?;
-    let datacoord = bind(Port::DataCoord.name(), config.listen_datacoord).await?;
-    let health = bind("health", config.listen_health).await?;
+    let etcd = bind(Port::Etcd.name(), config.listen_etcd)?;
+    let datacoord = bind(Port::DataCoord.name(), config.listen_datacoord)?;
+    let health = bind("health", config.listen_health)?;
     for address in [config.listen_etcd, config.listen_datacoord] {
         if !address.ip().is_loopback() {
             tracing::warn!(

@@ -1,7 +1,7 @@
 //! Queues and runs the jobs, of any kind, that the coordinator assigns to this node.
 //!
 //! Each kind has a [`JobReport`], which the coordinator polls, and a function that does the work (see
-//! `CONTRIBUTING.md`). Jobs are held only in memory: if the coordinator polls a job that this node does not have, it
+//! `crates/README.md`). Jobs are held only in memory: if the coordinator polls a job that this node does not have, it
 //! assigns the job again.
 //!
 //! Invariants:

@@ -21,7 +21,6 @@ use quorate_rpc::refusal::over_http;
 use quorate_rpc::{Client, LeaderChannel, with_causes};
 use quorate_server::console::{self, Sender};
 use serde::Serialize;
-use tokio::net::TcpListener;
 use tokio::process::Command;
 use tokio::sync::{Mutex, watch};
 use tokio::time::{sleep, timeout};
@@ -78,7 +77,7 @@ pub(crate) async fn run(
         return Err(CliError::unavailable(problem).hint("see `quorate status` for details"));
     }
     let stop = shutdown::token(false)?;
-    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, args.port)).await;
+    let listener = quorate_rpc::socket::listen((Ipv4Addr::LOCALHOST, args.port).into());
     let listener = listener.map_err(|error| {
         CliError::failed(error).context(format!("cannot listen on local port {}", args.port))
     })?;
@@ -347,11 +346,11 @@ mod tests {
     #[tokio::test]
     async fn only_the_page_of_the_link_gets_answers() {
         let app = axum::Router::new().route("/api/v1/status", get(|| async { "the status" }));
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let replica = listener.local_addr().unwrap().to_string();
         tokio::spawn(async { axum::serve(listener, app).await });
         // The first one is dead.
-        let gone = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let gone = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let dead = gone.local_addr().unwrap().to_string();
         drop(gone);
         let (link_key, page) = page(&[dead, replica]);

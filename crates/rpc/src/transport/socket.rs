@@ -4,12 +4,12 @@
 //! for both, so the code above needs only one stream type. Only `peer_addr` and the TCP options fail.
 
 use std::io;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::os::fd::OwnedFd;
 use std::os::unix::fs::FileTypeExt;
 use std::path::Path;
 
-use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
+use tokio::net::{TcpListener, TcpSocket, TcpStream, UnixListener, UnixStream};
 
 /// The prefix of a Unix socket's address.
 pub const UNIX: &str = "unix://";
@@ -37,6 +37,52 @@ pub async fn connect(address: &str, resolved: Option<SocketAddr>) -> io::Result<
         (None, None) => TcpStream::connect(address).await?,
     };
     tcp.set_nodelay(true).map(|()| tcp)
+}
+
+/// The length of a listener's queue. The kernel lowers it to `somaxconn`.
+pub const BACKLOG: u32 = 4096;
+
+/// Binds a TCP socket that does not listen yet. As in etcd, `0.0.0.0` and `[::]` both mean every IPv4 and IPv6
+/// address, and IPv4 alone on a machine without IPv6.
+///
+/// # Errors
+/// The address is in use, or is not this machine's.
+pub fn bind(address: SocketAddr) -> io::Result<TcpSocket> {
+    let bound = |socket: TcpSocket, address| {
+        socket.set_reuseaddr(true)?;
+        socket.bind(address).map(|()| socket)
+    };
+    if !address.ip().is_unspecified() {
+        return match address {
+            SocketAddr::V4(_) => bound(TcpSocket::new_v4()?, address),
+            SocketAddr::V6(_) => bound(TcpSocket::new_v6()?, address),
+        };
+    }
+    let dual_stack = TcpSocket::new_v6().and_then(|socket| {
+        rustix::net::sockopt::set_ipv6_v6only(&socket, false)?;
+        bound(socket, (Ipv6Addr::UNSPECIFIED, address.port()).into())
+    });
+    match dual_stack {
+        Err(error) if error.kind() != io::ErrorKind::AddrInUse => bound(
+            TcpSocket::new_v4()?,
+            (Ipv4Addr::UNSPECIFIED, address.port()).into(),
+        ),
+        result => result,
+    }
+}
+
+/// [Binds](bind) a TCP socket, and listens on it.
+///
+/// # Errors
+/// As for [`bind`].
+pub fn listen(address: SocketAddr) -> io::Result<TcpListener> {
+    bind(address)?.listen(BACKLOG)
+}
+
+/// A dual-stack socket reports an IPv4 client as `::ffff:a.b.c.d`.
+fn canonical(mut address: SocketAddr) -> SocketAddr {
+    address.set_ip(address.ip().to_canonical());
+    address
 }
 
 /// A listening socket.
@@ -89,7 +135,10 @@ impl Listener {
 
     pub(crate) async fn accept(&self) -> io::Result<(TcpStream, SocketAddr)> {
         match self {
-            Self::Tcp(listener) => listener.accept().await,
+            Self::Tcp(listener) => {
+                let (stream, from) = listener.accept().await?;
+                Ok((stream, canonical(from)))
+            }
             Self::Unix(listener) => Ok((wrap(listener.accept().await?.0)?, LOCAL)),
         }
     }
@@ -102,5 +151,31 @@ pub(crate) fn peer_address(stream: &TcpStream) -> Option<SocketAddr> {
     stream
         .peer_addr()
         .ok()
+        .map(canonical)
         .or_else(|| is_unix().then_some(LOCAL))
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_wildcard_accepts_both_families_and_reports_each_client_in_its_own() {
+        // Only the families that this machine has.
+        let clients = ["127.0.0.1", "::1"].map(|ip| ip.parse::<std::net::IpAddr>().unwrap());
+        let clients = clients.iter().filter(|ip| bind((**ip, 0).into()).is_ok());
+        for wildcard in ["0.0.0.0:0", "[::]:0"] {
+            let listener = Listener::from(listen(wildcard.parse().unwrap()).unwrap());
+            let port = listener.tcp_address().unwrap().port();
+            for ip in clients.clone() {
+                let _client = TcpStream::connect((*ip, port)).await.unwrap();
+                let (stream, from) = listener.accept().await.unwrap();
+                assert_eq!((from.ip(), peer_address(&stream)), (*ip, Some(from)));
+            }
+            let taken = listen((Ipv4Addr::UNSPECIFIED, port).into()).unwrap_err();
+            assert_eq!(taken.kind(), io::ErrorKind::AddrInUse);
+        }
+    }
 }

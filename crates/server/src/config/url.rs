@@ -36,6 +36,15 @@ pub struct ListenUrl {
 }
 
 impl ListenUrl {
+    /// Whether this is an IPv4 wildcard that also serves the IPv6 address `other`, which could not be bound beside it.
+    pub(crate) fn includes_ipv6(&self, other: &Self) -> bool {
+        let sockets = self.tcp_address().zip(other.tcp_address());
+        self.has_tls == other.has_tls
+            && sockets.is_some_and(|(own, other)| {
+                own.ip() == Ipv4Addr::UNSPECIFIED && other.is_ipv6() && own.port() == other.port()
+            })
+    }
+
     /// The socket to bind. As in etcd, the host must be an IP address or `localhost`.
     pub(super) fn of(url: &Url) -> Result<Self, String> {
         let local_port = url

@@ -359,7 +359,7 @@ impl Lease for EtcdServices {
             .filter(|caller| !caller.line.is_from_sidecar());
         let client = LeaseHolder {
             name: self.gate.client_name(&request).into(),
-            direct_ip: direct.and_then(|caller| Some(caller.address?.ip().to_canonical())),
+            direct_ip: direct.and_then(|caller| Some(caller.address?.ip())),
         };
         let responses = request.into_inner().map(move |request| {
             let (services, admission, client) =

@@ -19,7 +19,7 @@ use quorate_rpc::channel::{MAX_DECODE_BYTES, MAX_ENCODE_BYTES, client_port_setti
 use quorate_rpc::middleware::Outcome;
 use quorate_rpc::peer::Route;
 use quorate_rpc::proto::quorate::peer::peer_server::PeerServer;
-use quorate_rpc::socket::Listener;
+use quorate_rpc::socket::{BACKLOG, Listener};
 use quorate_rpc::status::{Code, not_applied, to_grpc};
 use quorate_rpc::tls::{Caller, incoming_within};
 use quorate_rpc::{AdmissionLayer, ConnectionSlots, headers, serve_port};
@@ -36,7 +36,6 @@ use crate::ports::context::{ClientService, PortContext};
 use crate::ports::wrong_port::{self, Port};
 use crate::process::open_files::PEERS_MAX;
 
-const BACKLOG: u32 = 1024;
 /// The idle time before a ping, and the ping's timeout. The connecting side detects a dead connection sooner.
 const KEEP_ALIVE: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(8));
 
@@ -49,17 +48,10 @@ pub(in crate::ports) enum PeerSocket {
 
 impl PeerSocket {
     pub(in crate::ports) fn bind(socket: &Socket) -> io::Result<Self> {
-        let address = match socket {
-            Socket::Tcp(address) => *address,
-            Socket::Unix(path) => return Ok(Self::Unix(path.clone())),
-        };
-        let socket = if address.is_ipv4() {
-            TcpSocket::new_v4()
-        } else {
-            TcpSocket::new_v6()
-        }?;
-        socket.set_reuseaddr(true)?;
-        socket.bind(address).map(|()| Self::Tcp(socket))
+        match socket {
+            Socket::Tcp(address) => quorate_rpc::socket::bind(*address).map(Self::Tcp),
+            Socket::Unix(path) => Ok(Self::Unix(path.clone())),
+        }
     }
 
     pub(in crate::ports) fn tcp_address(&self) -> Option<SocketAddr> {

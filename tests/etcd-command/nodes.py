@@ -1,5 +1,6 @@
 """Members whose flags a test chooses. etcd and Quorate can each run a member, from the same command line."""
 import json
+import urllib.request
 from pathlib import Path
 
 from commands import TIMEOUT, attempt, failure, output
@@ -58,6 +59,11 @@ class Node(Process):
 
     def json(self, *words):
         return json.loads(self.ctl("--write-out=json", *words))
+
+    def version(self):
+        direct = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+        with direct.open(f"{self.url}/version", timeout=TIMEOUT) as response:
+            return response.read().decode()
 
     def get(self, key):
         return self.ctl("get", key, "--print-value-only")

@@ -125,6 +125,8 @@ def interrupt_takeover(node):
 def check_etcd_grows(nodes, store):
     second = nodes.one("second")
     second.client_options = store.node.client_options
+    # etcd takes up to 4 s to set its version. Without a quorum it cannot, and no member can join.
+    until(lambda: "not_decided" not in store.node.version(), "etcd to set its cluster version", TIMEOUT, 0.1)
     announce(store.node, second)
     second.serve(nodes.programs.etcd)
     store.node = second

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Runs the deployments in cluster/milvus with Milvus and MinIO, without a container engine, as root:
-# deployments-test.sh TARGET QUORATE [--only CASE,…]. TARGET is where etcdctl is unpacked, if it is not installed.
+# deployments-test.sh TARGET QUORATE [OPTION]... TARGET is where etcdctl is unpacked, if it is not installed.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 # shellcheck source=scripts/packages.sh

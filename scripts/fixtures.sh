@@ -8,6 +8,7 @@
 #   protocol.gz      descriptors of its protocol
 #   commands.txt     its commands, each with its options
 #   settings.tsv     its settings with their defaults
+#   chart.tar.gz     its Helm chart
 # Run it once for each release, with the released binary, and never again.
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -80,6 +81,8 @@ wait "${PIDS[replica]}" || true
 unset "PIDS[replica]"
 tar --create --sparse --sort=name --owner=0 --group=0 --numeric-owner --directory "$ROOT" replica objects | gzip -9n >"$OUT/cluster.tar.gz"
 tar --create --sort=name --owner=0 --group=0 --numeric-owner --directory "$ROOT" backup | gzip -9n >"$OUT/backup.tar.gz"
+
+tar --create --sort=name --owner=0 --group=0 --numeric-owner --directory cluster/helm quorate | gzip -9n >"$OUT/chart.tar.gz"
 
 "$XTASK" descriptors "$ROOT/protocol"
 gzip -9nc "$ROOT/protocol" >"$OUT/protocol.gz"

@@ -9,6 +9,8 @@ import compose
 from containers import Spec, Volume
 
 CHART = "cluster/helm/quorate"
+# The user and group of a pod that names none, as on OpenShift.
+ASSIGNED_USER = 1000680000
 PROBES = ("startupProbe", "livenessProbe", "readinessProbe")
 # What cluster/milvus/README.md tells users to create. These are the default keys of Milvus and MinIO.
 S3_SECRET = {"quorate-s3": {"accessKey": b"minioadmin", "secretKey": b"minioadmin"}}
@@ -35,7 +37,7 @@ def hooks(manifest):
 def stateful_pod(manifest, number, data):
     name, spec = f"{manifest['metadata']['name']}-{number}", manifest["spec"]
     own = pod(name, spec["template"]["spec"], data)
-    own.aliases.append(f"{name}.{spec['serviceName']}")
+    own.aliases += [f"{name}.{spec['serviceName']}{domain}" for domain in ("", ".default", ".default.svc")]
     own.restarts = True
     return own
 
@@ -68,6 +70,10 @@ def mounted(volume, secrets):
 def pod(name, spec, secrets):
     (container,) = spec["containers"]
     variables = {}
+
+    def expand(text):
+        return re.sub(r"\$\((\w+)\)", lambda match: variables[match[1]], text)
+
     for variable in container["env"]:
         source = variable.get("valueFrom", {})
         if reference := source.get("secretKeyRef") or source.get("configMapKeyRef"):
@@ -75,23 +81,26 @@ def pod(name, spec, secrets):
         elif source:
             value = {"metadata.name": name}[source["fieldRef"]["fieldPath"]]
         else:
-            value = re.sub(r"\$\((\w+)\)", lambda match: variables[match[1]], variable["value"])
+            value = expand(variable["value"])
         variables[variable["name"]] = value
     files = {each["name"]: mounted(each["secret"], secrets) for each in spec.get("volumes", []) if "secret" in each}
+    claims = {each["name"]: each.get("persistentVolumeClaim", {}).get("claimName") for each in spec.get("volumes", [])}
     ports = {port["name"]: port["containerPort"] for port in container.get("ports", [])}
     requests = [container[probe]["httpGet"] for probe in PROBES if probe in container]
     return Spec(
         name,
         container["image"],
         entrypoint=container.get("command"),
-        command=container["args"],
+        command=list(map(expand, container["args"])),
         variables=variables,
         volumes={
-            mount["mountPath"]: Volume(f"{name}-{mount['name']}", mount.get("readOnly", False), files.get(mount["name"], {}))
+            mount["mountPath"]: Volume(
+                claims.get(mount["name"]) or f"{name}-{mount['name']}", mount.get("readOnly", False), files.get(mount["name"], {})
+            )
             for mount in container.get("volumeMounts", [])
         },
-        user=spec["securityContext"]["runAsUser"],
-        group=spec["securityContext"]["fsGroup"],
+        user=spec["securityContext"].get("runAsUser", ASSIGNED_USER),
+        group=spec["securityContext"].get("fsGroup", ASSIGNED_USER),
         read_only=container["securityContext"]["readOnlyRootFilesystem"],
         checks=[f":{ports[request['port']]}{request['path']}" for request in requests],
         grace_period=spec.get("terminationGracePeriodSeconds", 30),
@@ -113,6 +122,8 @@ def milvus_and_minio(path, pods):
     services = {each.name: each for each in compose.read("cluster/milvus/store/compose-single.yaml")}
     milvus, minio = services["milvus"], services["minio"]
     milvus.variables, milvus.after = {}, [*pods, "minio"]
+    with open("cluster/milvus/ipv6-values.yaml") as file:
+        milvus.ipv6_variables = {each["name"]: each["value"] for each in yaml.safe_load(file)["extraEnv"] if "value" in each}
     milvus.settings = {"etcd.endpoints": ",".join(values["externalEtcd"]["endpoints"]), "minio.address": "minio"}
     milvus.settings.update(dotted(yaml.safe_load(values.get("extraConfigFiles", {}).get("user.yaml", "{}"))))
     if s3 := values.get("externalS3"):

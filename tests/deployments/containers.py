@@ -22,7 +22,7 @@ VARIABLES = {"PATH": images.PATH, "HOME": "/tmp", "AWS_EC2_METADATA_DISABLED": "
 class Volume:
     name: str
     read_only: bool = False
-    # Its initial content.
+    # Its content when a container is created.
     files: dict = field(default_factory=dict)
 
 
@@ -37,8 +37,12 @@ class Spec:
     entrypoint: list = None
     command: list = None
     variables: dict = field(default_factory=dict)
+    # More variables on an IPv6-only network. They may refer to $(POD_IP).
+    ipv6_variables: dict = field(default_factory=dict)
     # Milvus's settings, by their dotted names.
     settings: dict = field(default_factory=dict)
+    # Outside the default one, only host names with a namespace resolve.
+    namespace: str = "default"
     # Host names other than `name`.
     aliases: list = field(default_factory=list)
     volumes: dict = field(default_factory=dict)
@@ -69,22 +73,33 @@ def ip(arguments):
     subprocess.run(["ip", *arguments.split()], check=True)
 
 
-def create_bridge():
+def address_of(number, has_ipv6):
+    return f"fd52::{number}" if has_ipv6 else f"10.52.0.{number}"
+
+
+def add_address(address, device, options=""):
+    ip(f"{options} address add {address}/64 dev {device} nodad" if ":" in address else f"{options} address add {address}/24 dev {device}")
+
+
+def create_bridge(has_ipv6=False):
+    """With IPv6, the containers have no IPv4 address except loopback."""
     for kind in ("net", "mnt"):
         if os.path.samefile(f"/proc/self/ns/{kind}", f"/proc/{os.getppid()}/ns/{kind}"):
             raise RuntimeError("this would change the host's network; run scripts/deployments-test.sh")
     # For `ip netns`.
     subprocess.run(["mount", "-t", "tmpfs", "tmpfs", "/run"], check=True)
     ip("link set lo up")
-    ip("link add containers address 02:00:00:00:00:01 type bridge")
-    ip("address add 10.52.0.1/24 dev containers")
+    ip("link add containers address 02:00:00:00:00:01 type bridge mcast_snooping 0")
+    add_address(address_of(1, has_ipv6), "containers")
     ip("link set containers up")
 
 
 class Container:
     def __init__(self, spec, number, options, directory):
         self.spec, self.directory = spec, directory
-        self.network, self.address = f"container{number}", f"10.52.0.{number}"
+        self.network, self.address = f"container{number}", address_of(number, options.ipv6)
+        # The address in a URL.
+        self.host = f"[{self.address}]" if options.ipv6 else self.address
         self.image = image = images.for_container(spec, options, directory)
         self.user = image.user if spec.user is None else spec.user
         # An entrypoint of the container also replaces the command of the image.
@@ -93,6 +108,12 @@ class Container:
         else:
             command = image.entrypoint + (spec.command or image.command)
         self.variables = {**VARIABLES, **image.variables, **spec.variables}
+        if options.ipv6:
+            self.variables |= {name: value.replace("$(POD_IP)", self.address) for name, value in spec.ipv6_variables.items()}
+        for path, volume in spec.volumes.items():
+            for name, content in volume.files.items():
+                with open(os.path.join(self.volume(path, volume), name), "wb") as file:
+                    file.write(content)
         self.process = Process(self.inside(command), os.path.join(directory, f"{spec.name}.log"))
 
     def volume(self, path, volume):
@@ -100,9 +121,6 @@ class Container:
         local = os.path.join(self.directory, "volumes", volume.name)
         if not os.path.exists(local):
             os.makedirs(local)
-            for name, content in volume.files.items():
-                with open(os.path.join(local, name), "wb") as file:
-                    file.write(content)
             if self.spec.group:
                 os.chown(local, 0, self.spec.group)
                 os.chmod(local, 0o2770)
@@ -122,7 +140,8 @@ class Container:
         options += ["--proc", "/proc", "--dev", "/dev", "--perms", "1777", "--dir", "/tmp"]
         options += ["--symlink", "usr/bin", "/bin", "--dir", image.workdir, "--chdir", image.workdir]
         system = {path: path for path in ["/sys", *glob.glob("/lib*"), *glob.glob("/usr/lib*")]}
-        files = {**system, "/etc/hosts": os.path.join(self.directory, "hosts"), **image.files}
+        hosts = "hosts" if spec.namespace == "default" else "hosts-elsewhere"
+        files = {**system, "/etc/hosts": os.path.join(self.directory, hosts), **image.files}
         for path, local in files.items():
             options += ["--dir", os.path.dirname(path), "--ro-bind", local, path]
         for link, path in image.links.items():
@@ -143,7 +162,7 @@ class Container:
         if isinstance(check, list):
             return self.run(*check).returncode == 0
         try:
-            urllib.request.urlopen(f"http://{self.address}{check}", timeout=5).close()
+            urllib.request.urlopen(f"http://{self.host}{check}", timeout=5).close()
             return True
         except OSError:
             return False
@@ -191,7 +210,7 @@ class Container:
         ip(f"netns add {name}")
         ip(f"link add {name} type veth peer name eth0 netns {name}")
         ip(f"link set {name} master containers up")
-        ip(f"-n {name} address add {self.address}/24 dev eth0")
+        add_address(self.address, "eth0", f"-n {name}")
         ip(f"-n {name} link set eth0 up")
         ip(f"-n {name} link set lo up")
         return self

@@ -13,6 +13,8 @@ NUMBERS = itertools.cycle(range(20, 250))
 class Engine:
     def __init__(self, directory):
         self.directory, self.running, self.restarts = directory, {}, 0
+        # The pod to which each Service leads, from the next new container on.
+        self.services = {}
 
     def __enter__(self):
         return self
@@ -22,11 +24,14 @@ class Engine:
             container.__exit__()
 
     def publish_names(self):
-        """Rewrites the file in place, because the containers have it mounted."""
-        lines = ["127.0.0.1 localhost", *(" ".join([each.address, name, *each.spec.aliases]) for name, each in self.running.items())]
-        descriptor = os.open(os.path.join(self.directory, "hosts"), os.O_WRONLY | os.O_CREAT, 0o644)
-        os.write(descriptor, "\n".join([*lines, ""]).ljust(4096, "\n").encode())
-        os.close(descriptor)
+        """Rewrites the files in place, because the containers have them mounted."""
+        names = [(each.address, alias) for name, each in self.running.items() for alias in (name, *each.spec.aliases)]
+        names += [(self.running[pod].address, service) for service, pod in self.services.items() if pod in self.running]
+        for file, suffixes in (("hosts", ""), ("hosts-elsewhere", (".default", ".default.svc"))):
+            lines = ["127.0.0.1 localhost", *(f"{address} {name}" for address, name in names if name.endswith(suffixes))]
+            descriptor = os.open(os.path.join(self.directory, file), os.O_WRONLY | os.O_CREAT, 0o644)
+            os.write(descriptor, "\n".join([*lines, ""]).ljust(4096, "\n").encode())
+            os.close(descriptor)
 
     def create(self, spec, options):
         container = containers.Container(spec, next(NUMBERS), options, self.directory).__enter__()

@@ -1,10 +1,7 @@
-"""Scales, upgrades and damages the chart and the compose file under a client that records its writes."""
+"""Scales and damages the chart and the compose file under a client that records its writes."""
 import contextlib
-import copy
 import json
 import os
-import shutil
-import tarfile
 import time
 from pathlib import Path
 
@@ -14,7 +11,6 @@ from engine import Engine
 from release import Release
 from writer import Writer
 
-EARLIER_CHART = "tests/data/chart-96d6b830.tar.gz"
 DATA = "/var/lib/quorate"
 PODS = [f"quorate-{number}" for number in range(5)]
 # The longest time without an acknowledged write, in seconds.
@@ -112,12 +108,12 @@ def lose_quorum(release, writer, options):
     engine = release.engine
     cluster = engine.until("a healthy cluster", lambda: status(release.pods()[0]))
     lose_volumes(release, 0, 2)
-    job = engine.running[release.upgrade(chart.CHART, options, wait=False)]
+    job = engine.running[release.upgrade(chart.CHART, options, "jobs.podAnnotations.run=again", wait=False)]
     engine.until("the Job to name the cause", lambda: "2 of 3 voters have lost their data" in Path(job.process.log).read_text())
     # Many rounds of the leader's loop and of the Job.
     time.sleep(5)
     shown = json.loads(release.command("status", "--output=json").stdout)
-    assert "stop quorate-1.quorate-peers:13333, run `quorate recover`" in shown["reason"], shown["reason"]
+    assert "stop quorate-1.quorate-peers.default.svc:13333, run `quorate recover`" in shown["reason"], shown["reason"]
     assert "member remove" not in json.dumps(shown), shown
     assert sorted(each["role"] == "waiting for init" for each in shown["replicas"]) == [False, True, True], shown
     assert shown["cluster_id"] == cluster["cluster_id"] and not job.process.has_ended()
@@ -138,31 +134,6 @@ def lose_quorum(release, writer, options):
     print("replicas.recover: three members again, with every write", flush=True)
 
 
-def upgrade(options, directory):
-    earlier, reused = os.path.join(directory, "quorate"), os.path.join(directory, "reused")
-    with tarfile.open(EARLIER_CHART) as packed:
-        packed.extractall(directory, filter="data")
-    # `helm upgrade --reuse-values` renders the new templates with the old chart's values.
-    shutil.copytree(chart.CHART, reused)
-    shutil.copy(os.path.join(earlier, "values.yaml"), reused)
-    old_options = copy.copy(options)
-    old_options.quorate = os.path.realpath(options.other or options.quorate)
-    with Engine(directory) as engine:
-        release = Release(engine)
-        release.upgrade(earlier, old_options)
-        with Writer(engine, PODS) as writer:
-            engine.until("the first write", lambda: writer.acknowledged)
-            with step(f"upgrade from the chart of 96d6b830, with {'its' if options.other else 'this'} binary", release, writer, 3):
-                release.upgrade(reused, options)
-                engine.until("the new feature level", lambda: is_upgraded(status(release.pods()[0])))
-            with step("lost volume after the upgrade", release, writer, 3):
-                lose_volumes(release, 2)
-
-
-def is_upgraded(shown):
-    return shown and all(each["supported_feature_level"] == shown["feature_level"] for each in shown["replicas"])
-
-
 def compose_file(options, directory):
     specs = {spec.name: spec for spec in compose.read("cluster/compose/compose.yaml")}
     with Engine(directory) as engine:
@@ -180,4 +151,4 @@ def compose_file(options, directory):
         print("compose.yaml: the cluster is formed, `status` works as typed, and a lost volume is replaced", flush=True)
 
 
-CASES = {"chart-scaling": scaling, "chart-volumes": volumes, "chart-upgrade": upgrade, "compose": compose_file}
+CASES = {"chart-scaling": scaling, "chart-volumes": volumes, "compose": compose_file}

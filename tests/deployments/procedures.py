@@ -47,7 +47,7 @@ class Operator:
 
     def connect(self):
         connections.disconnect("default")
-        connections.connect(host=self.engine.running["milvus"].address, port=19530, timeout=5)
+        connections.connect(host=self.engine.running["milvus"].host, port=19530, timeout=5)
 
     def insert(self, first):
         rows, keys = Collection("rows"), list(range(first, first + ROWS))

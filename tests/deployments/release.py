@@ -10,11 +10,16 @@ import chart
 VALUES = ["--set=tls.generate=true,etcd.insecure=true,dataNodes.count=0"]
 
 
+class HookFailed(Exception):
+    """Its text is the hook's log."""
+
+
 class Release:
     def __init__(self, engine, values=VALUES, secrets=()):
         self.engine, self.data, self.revision = engine, {}, 0
         self.values, self.secrets, self.objects = values, dict(secrets), []
-        self.stateful_set = self.options = None
+        self.stateful_set = self.options = self.job = None
+        self.data_nodes = {}
         # What each pod was created from.
         self.templates = {}
         # While this is set, `member apply` is killed once at each step. `killed` has the first words of those steps.
@@ -23,31 +28,69 @@ class Release:
     def pods(self):
         return [self.engine.running[f"quorate-{number}"] for number in sorted(self.templates)]
 
+    def render(self, path, *values):
+        self.revision += 1
+        return chart.render(path, *self.values, *(f"--set={value}" for value in values))
+
+    def run_hooks(self, objects):
+        for hook in (each for each in objects if "pre-upgrade" in chart.hooks(each) and self.data):
+            name = self.start_job(hook)
+            log = Path(self.engine.running[name].process.log)
+            try:
+                self.complete(name)
+            except RuntimeError:
+                self.engine.delete(name)
+                raise HookFailed(log.read_text()) from None
+
+    def store(self, objects):
+        rendered = chart.stored_data(objects) | self.secrets
+        # With a cluster, the chart looks the Secrets up.
+        self.data = rendered | {name: data for name, data in self.data.items() if name.startswith("quorate-tls")}
+        self.objects, self.stateful_set = objects, self.find(objects, "quorate")
+
+    @staticmethod
+    def find(objects, name):
+        return next((each for each in objects if each["kind"] == "StatefulSet" and each["metadata"]["name"] == name), None)
+
+    def start_new_job(self):
+        """A Job runs only if the previous revision has none of that name."""
+        (job,) = (each for each in self.objects if each["kind"] == "Job" and not chart.hooks(each))
+        before, self.job = self.job, job["metadata"]["name"]
+        return self.start_job(job) if before != self.job else None
+
     def upgrade(self, path, options, *values, wait=True):
         """Installs or upgrades, with the binary in `options`. Returns the name of the Job."""
-        self.objects = objects = chart.render(path, *self.values, *(f"--set={value}" for value in values))
-        rendered = chart.stored_data(objects) | self.secrets
-        # With a cluster, the chart looks the Secret up.
-        rendered["quorate-tls"] = self.data.get("quorate-tls", rendered["quorate-tls"])
-        self.revision, self.options = self.revision + 1, options
-        jobs = [each for each in objects if each["kind"] == "Job"]
-        for hook in (job for job in jobs if "pre-upgrade" in chart.hooks(job) and self.revision > 1):
-            self.complete(self.start_job(hook))
-        self.data = rendered
-        (self.stateful_set,) = (each for each in objects if each["kind"] == "StatefulSet")
+        objects, self.options = self.render(path, *values), options
+        self.run_hooks(objects)
+        self.store(objects)
         count = self.stateful_set["spec"]["replicas"]
         if count < len(self.templates):
             members = self.members()
             assert len(members) == count, f"pods are about to be deleted, and the members are {members}"
         self.scale(count)
-        (job,) = (self.start_job(job) for job in jobs if not chart.hooks(job))
+        job = self.start_new_job()
         if wait:
             if self.interrupts:
                 self.interrupt(job)
             self.roll()
-            self.engine.complete(job)
+            if job:
+                self.engine.complete(job)
             self.until_ready()
+            self.roll_data_nodes()
         return job
+
+    def fail_to_scale(self, path, *values, pods):
+        """An upgrade of which only some pods start. Returns its Job, which Helm does not delete."""
+        self.store(self.render(path, *values))
+        self.scale(pods)
+        return self.start_new_job()
+
+    def update_secret(self, files):
+        """Changes the secret with the certificates, and restarts the pods one at a time."""
+        self.data["quorate-tls"] = self.data["quorate-tls"] | files
+        self.templates, self.data_nodes = dict.fromkeys(self.templates), dict.fromkeys(self.data_nodes)
+        self.roll()
+        self.roll_data_nodes()
 
     def start_job(self, manifest):
         name = f"{manifest['metadata']['name']}-of-{self.revision}"
@@ -94,11 +137,27 @@ class Release:
                 self.create(number)
 
     def roll(self):
+        """Replaces the outdated pods from the last to the first. It waits only for pods with a higher ordinal."""
         for number in sorted(self.templates, reverse=True):
+            if all(template == self.template() for template in self.templates.values()):
+                break
             if self.templates[number] != self.template():
                 self.delete(number)
                 self.create(number)
-                self.engine.until(f"quorate-{number} to be ready", lambda number=number: self.engine.is_ready(f"quorate-{number}"))
+            self.engine.until(f"quorate-{number} to be ready", lambda number=number: self.engine.is_ready(f"quorate-{number}"))
+
+    def roll_data_nodes(self):
+        if not (manifest := self.find(self.objects, "quorate-datanode")):
+            return
+        template = manifest["spec"]["template"], self.options.quorate
+        for number in range(manifest["spec"]["replicas"]):
+            spec = chart.stateful_pod(manifest, number, self.data)
+            if self.data_nodes.get(number) != template:
+                if number in self.data_nodes:
+                    self.engine.delete(spec.name)
+                self.engine.create(spec, self.options)
+                self.engine.until(f"{spec.name} to be ready", lambda name=spec.name: self.engine.is_ready(name))
+            self.data_nodes[number] = template
 
     def until_ready(self):
         self.engine.until("all pods to be ready", lambda: all(self.engine.is_ready(pod.spec.name) for pod in self.pods()))

@@ -1,6 +1,6 @@
 """Runs each deployment of cluster/milvus: inserts rows, kills and disconnects replicas, inserts more and counts them.
 
-The cases of membership.py run without Milvus.
+The cases of membership.py and upgrades.py run without Milvus.
 """
 import argparse
 import contextlib
@@ -24,6 +24,7 @@ import membership
 import outcome
 import polling
 import procedures
+import upgrades
 from containers import PATIENCE, until
 from writers import DIMENSIONS, collection
 
@@ -60,7 +61,7 @@ CASES = {
 
 def is_leader(replica):
     try:
-        with urllib.request.urlopen(f"http://{replica.address}:2379/v3/maintenance/status", b"{}", timeout=2) as response:
+        with urllib.request.urlopen(f"http://{replica.host}:2379/v3/maintenance/status", b"{}", timeout=2) as response:
             status = json.load(response)
     except OSError:
         return False
@@ -130,7 +131,7 @@ def survive_host(case, replicas, sidecar):
         began = time.monotonic()
         insert(rows, 0)
         gap = time.monotonic() - began
-        reset = f"{leader.address}:2379 is not used: it does not respond"
+        reset = f"{leader.host}:2379 is not used: it does not respond"
         until("the sidecar to reset the connections", lambda: reset in Path(sidecar.process.log).read_text())
         rows.flush(timeout=PATIENCE)
     assert gap <= GAP, f"an insert took {gap:.1f} s after the leader's host was lost"
@@ -154,7 +155,7 @@ def survive_quorum(replicas, milvus):
         restarts += milvus.restart_if_exited()
         with contextlib.suppress(MilvusException, grpc.RpcError):
             connections.disconnect("default")
-            connections.connect(host=milvus.address, port=19530, timeout=2)
+            connections.connect(host=milvus.host, port=19530, timeout=2)
             return Collection("rows", timeout=2).query("pk == 0", timeout=2)
 
     polling.until(serves, "Milvus to serve again", 2 * PATIENCE, 1)
@@ -196,7 +197,7 @@ def run(name, options, directory):
         replicas = [each for each in running.values() if each.spec.image.startswith("quorate") and each.spec.checks]
         sidecar = next((each for each in replicas if each.spec.name.endswith("sidecar")), None)
         replicas = [each for each in replicas if each is not sidecar]
-        connections.connect(host=running["milvus"].address, port=19530, timeout=PATIENCE)
+        connections.connect(host=running["milvus"].host, port=19530, timeout=PATIENCE)
         try:
             gap = survive_leader(case, replicas)
             for replica in replicas:
@@ -227,8 +228,10 @@ def main():
     parser = argparse.ArgumentParser(description=__doc__)
     for program in ("quorate", "etcdctl", "minio", "milvus"):
         parser.add_argument(f"--{program}", required=True)
-    parser.add_argument("--other", help="the quorate binary of commit 96d6b830, with which chart-upgrade begins")
-    known = [*membership.CASES, *procedures.CASES, *CASES]
+    parser.add_argument("--other", help="the quorate binary of release 0.2.0, with which chart-upgrade begins")
+    parser.add_argument("--ipv6", action="store_true", help="give the containers only IPv6 addresses")
+    others = membership.CASES | upgrades.CASES | procedures.CASES
+    known = [*others, *CASES]
     parser.add_argument("--only", default=",".join(known), help="cases, separated by commas (default: %(default)s)")
     options = parser.parse_args()
     names = options.only.split(",")
@@ -238,16 +241,16 @@ def main():
     logging.disable(logging.CRITICAL)
     # No proxy is reachable from the bridge.
     os.environ["no_proxy"] = "*"
-    os.environ["no_grpc_proxy"] = "10.52.0.0/24"
+    os.environ["no_grpc_proxy"] = "10.52.0.0/24,fd52::/64"
     # The containers' users read files that the test creates.
     os.umask(0o022)
 
     def passes(directory):
         print("Milvus is always standalone 2.3.5, also where the deployment names 2.6 or a Milvus cluster.", flush=True)
-        containers.create_bridge()
+        containers.create_bridge(options.ipv6)
         for name in names:
             os.mkdir(os.path.join(directory, name))
-            case = (membership.CASES | procedures.CASES).get(name, functools.partial(run, name))
+            case = others.get(name, functools.partial(run, name))
             case(options, os.path.join(directory, name))
         return True
 

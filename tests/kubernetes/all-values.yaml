@@ -18,6 +18,10 @@ etcd: {insecure: true}
 milvus: {dataCoordPort: 13335, sidecar: node}
 access: {enabled: true}
 serviceAccountName: quorate
+podSecurityContext: {runAsUser: 1000680000}
+sidecars: {podAnnotations: {example.com/team: search}, nodeSelector: {pool: metadata}, priorityClassName: quorate}
+jobs: {podAnnotations: {example.com/team: search}}
+azure: {account: quorate, endpoint: "https://quorate.blob.example"}
 s3: {endpoint: "https://minio.storage:9000", region: local, allowHttp: true, secretName: s3, caSecretName: s3-ca}
 backup: {target: "s3://backups/quorate", keySecretName: backup-key, schedule: 1h, keep: 24}
 dataNodes:

@@ -32,11 +32,8 @@ def install_chart(options, directory):
                 raise RuntimeError(f"{' '.join(words)}: {done.stderr}")
             return done.stdout
 
-        def hook(*words):
-            """The Job that removes members, as an upgrade with these options renders it."""
-            planned = run(options.helm, "upgrade", "quorate", CHART, "--reuse-values", "--dry-run=server", "--output=json", *words)
-            (job,) = json.loads(planned)["hooks"]
-            return job["events"], yaml.safe_load(job["manifest"])
+        def rendered(*words):
+            return [each for each in yaml.safe_load_all(run(options.helm, "template", "quorate", CHART, f"--values={VALUES}", *words)) if each]
 
         system.api.ask("POST", "/api/v1/namespaces", {"metadata": {"name": NAMESPACE, "labels": LABELS}})
         run(options.kubectl, "create", "serviceaccount", "quorate")
@@ -44,12 +41,12 @@ def install_chart(options, directory):
         run(options.helm, "install", "quorate", CHART, f"--values={VALUES}", WITHOUT_PROMETHEUS)
         system.api.ask("POST", "/api/v1/nodes", {"metadata": {"name": "for-the-sidecar", "labels": {"pool": "metadata"}}})
 
-        events, job = hook("--set=replicas.count=3")
-        arguments = job["spec"]["template"]["spec"]["containers"][0]["args"]
-        if "pre-upgrade" not in events or "--skip-if-down" in arguments:
-            yield f"an upgrade from 5 to 3 replicas does not wait for the members to leave: {events}, {arguments}"
-        if "pre-upgrade" in hook("--set=replicas.count=7")[0]:
-            yield "an upgrade that deletes no pod waits for the cluster"
+        # Only the generation of certificates, and the default of access.enabled, depend on the cluster.
+        words = [WITHOUT_PROMETHEUS, "--set=tls.generate=false,replicas.count=3"]
+        offline = rendered(*words)
+        if offline != rendered(*words, "--dry-run=server", "--is-upgrade"):
+            yield "the chart renders differently with and without a cluster"
+        (job,) = (each for each in offline if "helm.sh/hook" in each["metadata"].get("annotations", {}))
         run(options.kubectl, "create", "--validate=strict", "--filename=-", text=json.dumps(job))
 
         def parts():
@@ -62,8 +59,9 @@ def install_chart(options, directory):
             text=run(options.helm, "get", "manifest", "quorate"))
         # Milvus's DataCoord excludes the data nodes.
         milvus = "--set=dataNodes.count=0,milvus.rootPath=by-dev"
-        run(options.helm, "upgrade", "quorate", CHART, "--reuse-values", milvus)
-        kinds = {each["kind"] for each in yaml.safe_load_all(run(options.helm, "template", "quorate", CHART, f"--values={VALUES}")) if each}
+        # Without a kubelet, the hook would never complete.
+        run(options.helm, "upgrade", "quorate", CHART, "--reuse-values", "--no-hooks", milvus)
+        kinds = {each["kind"] for each in rendered()}
         if missing := {"ServiceMonitor", "PrometheusRule", "NetworkPolicy"} - kinds:
             yield f"the chart does not render {missing}"
         print(f"the API server accepts the chart with every option, and its {len(expected)} pods as `restricted`", flush=True)

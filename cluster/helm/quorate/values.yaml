@@ -77,6 +77,30 @@ access:
 # The service account of all pods, for object stores that authenticate by it. Empty uses the namespace's default.
 serviceAccountName: ""
 
+# If set, it replaces the user, group and fsGroup 10001 of all pods. On OpenShift, which assigns them, set
+# {runAsNonRoot: true}.
+podSecurityContext: {}
+
+# The sidecars of milvus.sidecar=node. Milvus has no etcd on a node without one, so give them Milvus's node selector,
+# and a higher priority than other pods.
+sidecars:
+  podAnnotations: {}
+  nodeSelector: {}
+  priorityClassName: ""
+
+# The Jobs that change the members. They are scheduled like the replicas.
+jobs:
+  # A service mesh's proxy can keep a Job from completing: {sidecar.istio.io/inject: "false"}
+  podAnnotations: {}
+
+# For az://container/prefix. gs://bucket/prefix needs only serviceAccountName.
+azure:
+  account: ""
+  # If it is not https://ACCOUNT.blob.core.windows.net
+  endpoint: ""
+  # Secret with accountKey. Empty uses the workload identity of serviceAccountName.
+  secretName: ""
+
 # S3 connection settings for data nodes and replicas.
 s3:
   # The endpoint of an S3-compatible server other than AWS, such as https://minio.storage:9000
@@ -90,7 +114,7 @@ s3:
 
 # See docs/backup.md.
 backup:
-  # s3://bucket/prefix, with the S3 settings above. Empty disables backups.
+  # s3://, az:// or gs://bucket/prefix, with the settings above. Empty disables backups.
   target: ""
   # Secret with backup.key, from `quorate snapshot keygen`. Empty leaves backups unencrypted.
   keySecretName: ""
@@ -101,7 +125,7 @@ backup:
 dataNodes:
   # Set to 0 when Milvus runs its own data nodes.
   count: 2
-  # Where binlogs are stored: s3://bucket/prefix, or a directory on the volume below.
+  # Where binlogs are stored: s3://, az:// or gs://bucket/prefix, or a directory on the volume below.
   objectStore: ""
   # Instead of a bucket: a volume mounted by all pods. The storage class must support that.
   volume:

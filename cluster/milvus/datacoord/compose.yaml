@@ -107,6 +107,10 @@ services:
       ETCD_ENDPOINTS: sidecar:2379
       ETCD_ROOT_PATH: by-dev
       DATACOORD_ENABLE_ACTIVE_STANDBY: "true"
+      # Quorate connects to these roles. On an IPv6-only network, they would advertise 127.0.0.1.
+      ROOTCOORD_IP: milvus
+      DATANODE_IP: milvus
+      INDEXNODE_IP: milvus
       # Faster failover.
       GRPC_CLIENT_INITIAL_BACKOFF: "0.05"
       GRPC_CLIENT_MAX_BACKOFF: "0.2"

@@ -617,7 +617,10 @@ impl ChannelWorker {
             return Err(self.stalled(self.patience.waited()));
         }
         if self.patience.waited() >= NOTED_FROM {
-            let what = format!("{}: {}", self.channel, self.last);
+            // A transport error names no address.
+            let owner = self.connection.as_ref();
+            let owner = owner.map_or(String::new(), |it| format!(" (owner: {})", it.owner));
+            let what = format!("{}: {}{owner}", self.channel, self.last);
             self.job.tracker.waits_for(&what);
         }
         Ok(())

@@ -77,10 +77,22 @@ pub fn parse(text: &str) -> Result<Vec<Listed>, String> {
     items.collect::<Result<_, _>>().map_err(explain)
 }
 
+/// Whether `advertised` is the `listed` address, or has a domain after its host name.
+pub fn is_name_for(listed: &str, advertised: &str) -> bool {
+    let has_domain = || {
+        let (host, port) = listed.rsplit_once(':')?;
+        let (full, own_port) = advertised.rsplit_once(':')?;
+        Some(port == own_port && full.strip_prefix(host)?.starts_with('.'))
+    };
+    listed == advertised || has_domain() == Some(true)
+}
+
 /// The shortest spelling of a member. `client` may be empty.
 pub fn spelling(peer: &str, client: &str) -> String {
     let host = peer.strip_suffix(&format!(":{PEER_PORT}")).unwrap_or(peer);
-    match client.is_empty() || addresses(host) == Ok(vec![(peer.to_owned(), client.to_owned())]) {
+    let implied = addresses(host).unwrap_or_default();
+    let is_implied = matches!(&implied[..], [own] if own.0 == peer && is_name_for(&own.1, client));
+    match client.is_empty() || is_implied {
         true => host.to_owned(),
         false => format!("{peer}={client}"),
     }

@@ -241,7 +241,7 @@ impl Observed {
     /// The same, if it also advertises the client address.
     fn probe_both(&self, member: &Member) -> Planned<Probe> {
         let probe = self.probe(&member.peer_addr)?;
-        if probe.hello.client_address != member.client_addr {
+        if !crate::list::is_name_for(&member.client_addr, &probe.hello.client_address) {
             return reject(format!(
                 "the replica at {} advertises client address {}, not {}; check quorate.advertise.client",
                 member.peer_addr, probe.hello.client_address, member.client_addr

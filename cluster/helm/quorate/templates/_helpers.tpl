@@ -8,6 +8,11 @@
 {{- printf "%s:%v" .Values.image.repository $tag -}}
 {{- end -}}
 
+{{/* Whether the image is of an earlier release, as `helm upgrade --reuse-values` leaves it; empty means no. */}}
+{{- define "quorate.hasOldImage" -}}
+{{- if regexMatch "^v?0\\.[12]\\." (toString .Values.image.tag) -}}true{{- end -}}
+{{- end -}}
+
 {{- define "quorate.labels" -}}
 app.kubernetes.io/name: quorate
 app.kubernetes.io/instance: {{ .Release.Name }}
@@ -45,6 +50,17 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{ $name }},{{ $name }}.{{ $space }},{{ $name }}.{{ $space }}.svc,{{ $name }}.{{ $space }}.svc.cluster.local
 {{- end -}}
 
+{{/* What follows a pod's name in its DNS name. It resolves in every namespace, whatever the cluster's domain is. */}}
+{{- define "quorate.peersDomain" -}}
+{{ include "quorate.name" . }}-peers.{{ .Release.Namespace }}.svc
+{{- end -}}
+
+{{/* The names that the replicas' certificates share. */}}
+{{- define "quorate.certificateNames" -}}
+{{- $domain := include "quorate.peersDomain" . -}}
+localhost,{{ include "quorate.serviceNames" . }},*.{{ $domain }},*.{{ $domain }}.cluster.local
+{{- end -}}
+
 {{/* The object store; defaults to the directory on the volume. */}}
 {{- define "quorate.objectStore" -}}
 {{- $store := .Values.dataNodes.objectStore -}}
@@ -57,8 +73,30 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- end -}}
 {{- end -}}
 
-{{/* S3 connection settings. */}}
-{{- define "quorate.s3Env" -}}
+{{/* The label for which Azure gives a pod its workload identity. */}}
+{{- define "quorate.storeLabels" -}}
+{{- if and (.Values.azure).account (not (.Values.azure).secretName) -}}
+azure.workload.identity/use: "true"
+{{- end -}}
+{{- end -}}
+
+{{/* The connection settings of buckets. */}}
+{{- define "quorate.storeEnv" -}}
+{{- with (.Values.azure).account }}
+- name: AZURE_STORAGE_ACCOUNT_NAME
+  value: {{ . | quote }}
+{{- end }}
+{{- with (.Values.azure).endpoint }}
+- name: AZURE_STORAGE_ENDPOINT
+  value: {{ . | quote }}
+{{- end }}
+{{- with (.Values.azure).secretName }}
+- name: AZURE_STORAGE_ACCOUNT_KEY
+  valueFrom:
+    secretKeyRef:
+      name: {{ . }}
+      key: accountKey
+{{- end }}
 {{- with .Values.s3 -}}
 {{- if .endpoint }}
 - name: QUORATE_S3_ENDPOINT
@@ -187,7 +225,7 @@ list: (list ROOT VALUES HOLDERS).
       {{- end }}
 {{- end -}}
 
-{{/* Scheduling options of the replicas or the data nodes, given their values. */}}
+{{/* Scheduling options of a kind of pod, given their values. */}}
 {{- define "quorate.scheduling" -}}
 {{- range $key := list "nodeSelector" "tolerations" "priorityClassName" }}
 {{- with get $ $key }}
@@ -196,14 +234,17 @@ list: (list ROOT VALUES HOLDERS).
 {{- end }}
 {{- end -}}
 
-{{/* The pod template of a Job that runs `quorate member apply`: (dict "root" ROOT "endpoints" TEXT "options" LIST). */}}
+{{/* The pod template of a Job that runs `quorate member apply`: (dict "root" ROOT "restart" POLICY "arguments" LIST). */}}
 {{- define "quorate.applyPod" -}}
 metadata:
   labels:
     app.kubernetes.io/instance: {{ .root.Release.Name }}
     quorate/part: init
+  {{- with (.root.Values.jobs).podAnnotations }}
+  annotations: {{- toYaml . | nindent 4 }}
+  {{- end }}
 spec:
-  restartPolicy: OnFailure
+  restartPolicy: {{ .restart }}
   {{- include "quorate.podSpec" .root | nindent 2 }}
   {{- with include "quorate.scheduling" .root.Values.replicas | trim }}
   {{- . | nindent 2 }}
@@ -213,10 +254,18 @@ spec:
       image: {{ include "quorate.image" .root }}
       imagePullPolicy: {{ .root.Values.image.pullPolicy }}
       securityContext: {{- include "quorate.containerSecurity" .root | nindent 8 }}
-      args: {{ concat (list "member" "apply" "--members" (include "quorate.members" .root)) .options | toJson }}
+      args: {{ concat (list "member" "apply") .arguments | toJson }}
       env:
+        {{- if has "--members=$(MEMBERS)" .arguments }}
+        # Helm does not delete the Job of a failed upgrade. If its container starts late, it gets the current list.
+        - name: MEMBERS
+          valueFrom:
+            configMapKeyRef:
+              name: {{ include "quorate.name" .root }}-endpoints
+              key: members
+        {{- end }}
         - name: QUORATE_ENDPOINTS
-          value: {{ .endpoints | quote }}
+          value: {{ include "quorate.name" .root }}:13333
         {{- include "quorate.tlsEnv" (list .root "client") | nindent 8 }}
       resources:
         requests:
@@ -241,15 +290,10 @@ serviceAccountName: {{ . }}
 {{- with .Values.image.pullSecrets }}
 imagePullSecrets: {{- toYaml . | nindent 2 }}
 {{- end }}
-securityContext:
-  runAsUser: 10001
-  runAsGroup: 10001
-  fsGroup: 10001
-  # Avoids a recursive ownership change on every start.
-  fsGroupChangePolicy: OnRootMismatch
-  runAsNonRoot: true
-  seccompProfile:
-    type: RuntimeDefault
+{{- $own := .Values.podSecurityContext | default (dict "runAsUser" 10001 "runAsGroup" 10001 "fsGroup" 10001) }}
+{{- /* OnRootMismatch avoids a recursive ownership change on every start. */}}
+{{- $common := dict "runAsNonRoot" true "fsGroupChangePolicy" "OnRootMismatch" "seccompProfile" (dict "type" "RuntimeDefault") }}
+securityContext: {{- mergeOverwrite $common $own | toYaml | nindent 2 }}
 {{- end -}}
 
 {{- define "quorate.containerSecurity" -}}
@@ -264,7 +308,7 @@ capabilities:
 {{- $name := include "quorate.name" . -}}
   quorate certs --out certs --client client --client datanode --client writer \
     --hosts {{ range $i := until (int .Values.replicas.count) }}{{ if $i }},{{ end }}{{ $name }}-{{ $i }}.{{ $name }}-peers{{ end }} \
-    --names localhost,127.0.0.1,{{ include "quorate.serviceNames" . }}
+    --names '127.0.0.1,::1,{{ include "quorate.certificateNames" . }}'
   kubectl create secret generic {{ .Values.tls.secretName }} --namespace {{ .Release.Namespace }} \
     --from-file=ca.pem=certs/ca.pem \
     --from-file=client.pem=certs/client.pem --from-file=client-key.pem=certs/client-key.pem \

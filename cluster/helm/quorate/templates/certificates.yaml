@@ -7,7 +7,7 @@
 {{- end }}
 {{- end }}
 {{- if .Values.tls.generate }}
-{{- $hosts := concat (list "peer.quorate" "localhost") (splitList "," (include "quorate.serviceNames" .)) }}
+{{- $hosts := concat (list "peer.quorate") (splitList "," (include "quorate.certificateNames" .)) }}
 {{- /* Replicas that are added later have a certificate, too. */}}
 {{- $pods := list }}
 {{- range $i := until 9 }}
@@ -29,7 +29,7 @@ data:
   {{- toYaml $known.data | nindent 2 }}
   {{- else }}
   {{- $authority := genCA "quorate" 3650 }}
-  {{- $replica := genSignedCert "replica" (list "127.0.0.1") $hosts 3650 $authority }}
+  {{- $replica := genSignedCert "replica" (list "127.0.0.1" "::1") $hosts 3650 $authority }}
   {{- $client := genSignedCert "client" nil nil 3650 $authority }}
   {{- $datanode := genSignedCert "datanode" nil nil 3650 $authority }}
   {{- with genSignedCert "writer" nil nil 3650 $authority }}

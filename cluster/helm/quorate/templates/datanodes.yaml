@@ -37,6 +37,9 @@ spec:
       labels:
         {{- include "quorate.labels" . | nindent 8 }}
         quorate/part: datanode
+        {{- with include "quorate.storeLabels" . }}
+        {{ . }}
+        {{- end }}
       {{- with .Values.dataNodes.podAnnotations }}
       annotations: {{- toYaml . | nindent 8 }}
       {{- end }}
@@ -71,10 +74,10 @@ spec:
             - name: QUORATE_DATANODE_HEALTH_LISTEN
               value: 0.0.0.0:21125
             - name: QUORATE_DATANODE_ADVERTISE
-              value: $(POD_NAME).{{ $name }}-datanodes:21124
+              value: $(POD_NAME).{{ $name }}-datanodes.{{ .Release.Namespace }}.svc:21124
             - name: QUORATE_OBJECT_STORE
               value: {{ include "quorate.objectStore" . | quote }}
-            {{- include "quorate.s3Env" . | trim | nindent 12 }}
+            {{- include "quorate.storeEnv" . | trim | nindent 12 }}
             {{- with .Values.dataNodes.extraEnv }}
             {{- toYaml . | nindent 12 }}
             {{- end }}

@@ -6,6 +6,7 @@ metadata:
   labels: {{- include "quorate.labels" . | nindent 4 }}
 data:
   first: {{ include "quorate.firstEndpoints" (list . (min 3 (int .Values.replicas.count))) | quote }}
+  members: {{ include "quorate.members" . | quote }}
 ---
 apiVersion: apps/v1
 kind: StatefulSet
@@ -26,6 +27,9 @@ spec:
       labels:
         {{- include "quorate.labels" . | nindent 8 }}
         quorate/part: replica
+        {{- with include "quorate.storeLabels" . }}
+        {{ . }}
+        {{- end }}
       {{- with .Values.replicas.podAnnotations }}
       annotations: {{- toYaml . | nindent 8 }}
       {{- end }}
@@ -92,11 +96,12 @@ spec:
             - name: QUORATE_OBJECTSTORE_URL
               value: {{ . | quote }}
             {{- end }}
-            {{- include "quorate.s3Env" . | trim | nindent 12 }}
+            {{- include "quorate.storeEnv" . | trim | nindent 12 }}
             - name: QUORATE_LISTEN_ETCD
               value: 0.0.0.0:2379
+            # The second name works only in this namespace. It is advertised if the certificate lacks the first.
             - name: QUORATE_ADVERTISE_CLIENT
-              value: $(POD_NAME).{{ include "quorate.name" . }}-peers:13333
+              value: {{ if not (include "quorate.hasOldImage" .) }}$(POD_NAME).{{ include "quorate.peersDomain" . }}:13333,{{ end }}$(POD_NAME).{{ include "quorate.name" . }}-peers:13333
             - name: QUORATE_ADVERTISE_PEER
               value: $(POD_NAME).{{ include "quorate.name" . }}-peers:13334
             # Browsers and proxies connect using the Service's names.

@@ -20,8 +20,14 @@ spec:
       labels:
         {{- include "quorate.labels" . | nindent 8 }}
         quorate/part: sidecar
+      {{- with (.Values.sidecars).podAnnotations }}
+      annotations: {{- toYaml . | nindent 8 }}
+      {{- end }}
     spec:
       {{- include "quorate.podSpec" . | nindent 6 }}
+      {{- with include "quorate.scheduling" (.Values.sidecars | default dict) | trim }}
+      {{- . | nindent 6 }}
+      {{- end }}
       # Milvus cannot run on a node without it.
       tolerations:
         - operator: Exists

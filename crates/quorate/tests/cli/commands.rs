@@ -172,6 +172,29 @@ fn replicas_read_the_variable_of_the_object_store() {
 }
 
 #[test]
+fn a_replica_advertises_the_first_address_that_its_certificate_has() {
+    let directory = tempfile::tempdir().unwrap();
+    let at = directory.path().display();
+    for (host, names, expected) in [("old", "old", "old:1"), ("new", "*.ns.svc", "new.ns.svc:1")] {
+        let certs = format!("certs --out {at} --hosts {host} --names {names}");
+        assert!(quorate(&certs).output().unwrap().status.success());
+        let shown = quorate("config show -o json")
+            .env(
+                "QUORATE_ADVERTISE_CLIENT",
+                format!("{host}.ns.svc:1, {host}:1"),
+            )
+            .env("QUORATE_CLIENT_TLS_CERT", format!("{at}/{host}.pem"))
+            .env("QUORATE_CLIENT_TLS_KEY", format!("{at}/{host}-key.pem"))
+            .output()
+            .unwrap();
+        let settings: serde_json::Value = serde_json::from_slice(&shown.stdout).unwrap();
+        let mut settings = settings.as_array().unwrap().iter();
+        let address = settings.find(|setting| setting["key"] == "quorate.advertise.client");
+        assert_eq!(address.unwrap()["value"], expected);
+    }
+}
+
+#[test]
 fn variables_are_trimmed_and_empty_ones_are_unset() {
     let mut command = quorate("version");
     command.env("QUORATE_TIMEOUT", "2s\r");

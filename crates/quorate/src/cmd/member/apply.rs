@@ -3,21 +3,22 @@
 
 use std::time::Duration;
 
-use quorate_rpc::Client;
+use futures::future::join_all;
 use quorate_rpc::proto::quorate::admin::{
     AddMemberRequest, InitRequest, PromoteMemberRequest, RemoveMemberRequest, Replica,
     TransferLeaderRequest,
 };
+use quorate_rpc::{Client, socket};
 use quorate_runtime::stderr::tell;
 use serde::Serialize;
 use tokio::time::Instant;
 use tonic::{Code, Status};
 
 use super::observe::{find_mistake, observe};
-use super::plan::{A_LEADER, Change, Desired, Step, forecast, next_step};
+use super::plan::{A_LEADER, Change, Desired, Rivals, Step, forecast, next_step};
 use super::{CALL_TIMEOUT, parse_list, timed, update_request};
 use crate::answer::CommandOutput;
-use crate::cmd::survey::is_rejection;
+use crate::cmd::survey::{REPLICA_TIMEOUT, is_rejection};
 use crate::cmd::{admin, refused};
 use crate::context::{Context, DEFAULT_ENDPOINT};
 use crate::error::{CliError, Exit};
@@ -26,6 +27,8 @@ use crate::shutdown;
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// A wait is reported once it has lasted this long, and a changed reason at most this often.
 const NOTICE_DELAY: Duration = Duration::from_secs(2);
+/// The command gives up on a cluster that is down, or cannot restart, only if that lasts longer than an election.
+const SETTLE_TIME: Duration = Duration::from_secs(10);
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
@@ -42,6 +45,10 @@ pub(crate) struct Args {
     /// replica knows a member to remove
     #[arg(long)]
     skip_if_down: bool,
+    /// First check that the listed replicas can restart one at a time, from the last to the first, without losing the
+    /// quorum
+    #[arg(long, requires = "remove_only")]
+    before_restart: bool,
     /// How long to wait for replicas to start and catch up: seconds, or a duration such as 30m
     #[arg(long, default_value_t = 600, value_name = "SECONDS", value_parser = crate::cli::duration::seconds(1..=u64::MAX))]
     wait_timeout: u64,
@@ -88,28 +95,35 @@ fn view_of(change: &Change) -> ChangeView {
 
 pub(super) async fn run(context: &Context, args: Args) -> Result<CommandOutput, CliError> {
     let mut members = parse_list(&args.members)?;
+    let restarts = members.iter().rev().filter(|_| args.before_restart);
+    let restarts = restarts.map(|(peer, _)| peer.clone()).collect();
     members.sort();
     let listed: Vec<String> = members.iter().map(|(_, client)| client.clone()).collect();
-    let client = context
-        .with_endpoints_from("--members", listed.clone())
-        .client()?;
-    if let Some(target) = context.target().get().filter(|_| !args.remove_only)
-        && let Some(mistake) = find_mistake(target, &members).await
-    {
-        return Err(CliError::failed(anyhow::Error::msg(mistake)).hint("correct --members"));
-    }
     // The default endpoint may be an unrelated local cluster.
     let given = context
         .endpoints()
         .iter()
         .filter(|address| *address != DEFAULT_ENDPOINT);
-    let addresses: Vec<String> = listed.into_iter().chain(given.cloned()).collect();
+    let addresses: Vec<String> = listed.iter().chain(given).cloned().collect();
     let desired = Desired {
         members,
         add_only: false,
         remove_only: args.remove_only,
         skip_if_down: args.skip_if_down,
+        restarts,
     };
+    let client = match context.with_endpoints_from("--members", listed).client() {
+        // Before a first install, the certificates may not exist yet.
+        Err(_) if args.remove_only && args.skip_if_down && are_closed(&addresses).await => {
+            return report(&desired, args.dry_run, &[], Step::Skip);
+        }
+        client => client?,
+    };
+    if let Some(target) = context.target().get().filter(|_| !args.remove_only)
+        && let Some(mistake) = find_mistake(target, &desired.members).await
+    {
+        return Err(CliError::failed(anyhow::Error::msg(mistake)).hint("correct --members"));
+    }
     let (changes, last) = match args.dry_run {
         true => forecast(&desired, observe(&client, &addresses).await?.0),
         false => {
@@ -129,6 +143,15 @@ pub(super) async fn run(context: &Context, args: Args) -> Result<CommandOutput, 
         }
     };
     report(&desired, args.dry_run, &changes, last)
+}
+
+/// Whether none of these addresses accepts a connection.
+async fn are_closed(addresses: &[String]) -> bool {
+    let attempts = addresses.iter().map(async |address| {
+        let connecting = tokio::time::timeout(REPLICA_TIMEOUT, socket::connect(address, None));
+        matches!(connecting.await, Ok(Ok(_)))
+    });
+    !join_all(attempts).await.contains(&true)
 }
 
 /// Makes the members of a new cluster voters, also those that have lost their data since.
@@ -163,11 +186,16 @@ async fn converge(
 ) -> Result<(Vec<Change>, Step), CliError> {
     let (began, mut changes, mut previous) = (Instant::now(), Vec::new(), None);
     let (mut announced, mut reported, mut reported_at) = (None, String::new(), began);
-    let mut follow_up = None;
+    let (mut follow_up, mut rivals, mut changed_at) = (None, Rivals::default(), began);
     loop {
         let (observed, outage) = observe(client, addresses).await?;
         let step = follow_up.take().unwrap_or(next_step(desired, &observed));
+        let step = rivals.check(&observed, step);
         let is_repeated = previous.replace(step.clone()).as_ref() == Some(&step);
+        if !is_repeated {
+            changed_at = Instant::now();
+        }
+        let is_settled = changed_at.elapsed() >= SETTLE_TIME || began.elapsed() >= timeout;
         let reason = match step {
             // The replicas respond at different moments, so one that has just joined can look empty once.
             Step::Change(_, Change::RemoveLost(lost)) if !is_repeated => {
@@ -200,6 +228,8 @@ async fn converge(
                     Err(status) => format!("{at} to {description} ({})", status.message()),
                 }
             }
+            Step::Skip if !is_settled => format!("{A_LEADER} ({outage})"),
+            Step::RejectRestart(_) if !is_settled => "the replicas to be ready".to_owned(),
             Step::Wait(what) if what == A_LEADER => format!("{what} ({outage})"),
             Step::Wait(reason) => reason,
             last => return Ok((changes, last)),
@@ -272,6 +302,11 @@ fn report(
     let is_forecast = dry_run && !changes.is_empty();
     let (outcome, waiting_for, summary) = match last {
         Step::Reject(reason) => return Err(CliError::failed(anyhow::Error::msg(reason))),
+        Step::RejectRestart(reason) => {
+            return Err(CliError::failed(anyhow::Error::msg(reason)).hint(
+                "repair those replicas first; if this restart is the repair, skip the check (helm: --no-hooks)",
+            ));
+        }
         Step::Skip => (
             "skipped",
             None,

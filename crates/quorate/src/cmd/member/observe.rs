@@ -2,6 +2,7 @@
 
 use futures::future::join_all;
 use quorate_membership::Condition;
+use quorate_membership::list::is_name_for;
 use quorate_membership::verdict::{Report, judge};
 use quorate_rpc::channel::is_wildcard;
 use quorate_rpc::{Client, socket};
@@ -33,7 +34,7 @@ pub(super) async fn observe(
         let advertised = report.status.as_ref().map(|it| it.client_address.clone());
         let other = advertised
             .ok()
-            .filter(|it| !it.is_empty() && *it != address);
+            .filter(|it| !it.is_empty() && !is_name_for(&address, it));
         let seen = match seen(report) {
             Seen::Empty { node: 0 }
                 if best.leading

@@ -3,6 +3,7 @@
 //! The leader checks each change again, because the observation may be out of date by then.
 
 mod forecast;
+mod rivals;
 #[cfg(test)]
 mod tests;
 
@@ -12,6 +13,7 @@ use quorate_replica::quorum;
 use quorate_rpc::proto::quorate::admin::Replica;
 
 pub(super) use forecast::forecast;
+pub(super) use rivals::Rivals;
 
 /// The caller adds the reason from the verdict on the cluster.
 pub(super) const A_LEADER: &str = "a leader";
@@ -28,6 +30,8 @@ pub(super) struct Desired {
     /// Ignore `--endpoints` while they are down. When only removing, give up without an error if there is no leader,
     /// and no replica knows a member to remove.
     pub(super) skip_if_down: bool,
+    /// The peer addresses of the replicas that are about to restart one at a time, in that order.
+    pub(super) restarts: Vec<String>,
 }
 
 /// What responded at each client address.
@@ -77,6 +81,8 @@ pub(super) enum Step {
     Wait(String),
     /// An operator must resolve this.
     Reject(String),
+    /// Why [`Desired::restarts`] would cost the quorum now.
+    RejectRestart(String),
     /// See [`Desired::skip_if_down`].
     Skip,
     Done,
@@ -106,6 +112,12 @@ fn views(observed: &Observed) -> impl Iterator<Item = (&String, &View)> {
         Seen::Member(view) => Some((address, view)),
         _ => None,
     })
+}
+
+/// The leader of the highest term, with its client address.
+fn leader(observed: &Observed) -> Option<(&String, &View)> {
+    let leaders = views(observed).filter(|(_, view)| view.is_leader);
+    leaders.max_by_key(|(_, view)| view.term)
 }
 
 /// Why the replica at this address is not a responding member, as something to wait for.
@@ -145,8 +157,7 @@ pub(super) fn next_step(desired: &Desired, observed: &Observed) -> Step {
             ));
         }
     }
-    let leaders = views(observed).filter(|(_, view)| view.is_leader);
-    match leaders.max_by_key(|(_, view)| view.term) {
+    match leader(observed) {
         Some((address, leader)) => Cluster::new(desired, observed, address, leader).next_step(),
         None => without_leader(desired, observed),
     }
@@ -312,10 +323,35 @@ impl<'a> Cluster<'a> {
         if kept.len() < self.kept().count() {
             return Step::Reject("one replica is listed under two addresses".to_owned());
         }
+        if let Some(reason) = self.restart_risk() {
+            return Step::RejectRestart(reason);
+        }
         let growing = (!self.desired.remove_only).then(|| self.grow()).flatten();
         growing
             .or_else(|| self.shrink(&kept).filter(|_| !self.desired.add_only))
             .unwrap_or_else(|| self.confirm())
+    }
+
+    /// Each restart waits until the previous replica is ready. So replicas that are down matter only if one that is up
+    /// restarts before them. With all up, a cluster of one or two must restart anyway.
+    fn restart_risk(&self) -> Option<String> {
+        let is_up = |peer: &&String| {
+            let listed = self.listed.iter().find(|it| it.0.peer_address == **peer);
+            let member = listed.and_then(|(_, member)| *member);
+            member.is_some_and(|it| it.voter && self.is_healthy(it))
+        };
+        let order = &self.desired.restarts;
+        let mut later = order.iter().skip_while(|peer| !is_up(peer));
+        let first = later.next()?;
+        let down: Vec<&str> = later.filter(|it| !is_up(it)).map(String::as_str).collect();
+        let (left, needed) = (order.len() - 1 - down.len(), quorum(order.len()));
+        (!down.is_empty() && left < needed).then(|| {
+            format!(
+                "restarting {first} would leave {left} of {} voters, and the quorum is {needed}; not ready: {}",
+                order.len(),
+                down.join(", ")
+            )
+        })
     }
 
     /// The next step until every listed replica is a voter. A replica that is down does not hold up the others.

@@ -247,6 +247,45 @@ fn removing_alone_adds_nothing_and_skips_a_stopped_cluster_only_on_request() {
 }
 
 #[test]
+fn a_restart_is_rejected_if_it_would_cost_the_quorum() {
+    let rejects = |listed: u64, voters: u64, stopped: &[u64]| {
+        let desired = Desired {
+            remove_only: true,
+            restarts: (1..=listed).rev().map(|it| format!("h{it}:2")).collect(),
+            ..desired(&Vec::from_iter(1..=listed))
+        };
+        let leader = (1..=voters).find(|it| !stopped.contains(it)).unwrap();
+        let stop = |observed, host: &u64| with(observed, *host, down());
+        let observed = stopped.iter().fold(cluster(voters, leader), stop);
+        steps(&desired, observed).starts_with("RejectRestart")
+    };
+    for size in 1..=5 {
+        assert!(!rejects(size, size, &[]));
+    }
+    assert!(rejects(3, 3, &[1]) && rejects(3, 3, &[2]) && rejects(5, 5, &[1, 2]));
+    // The first to restart is down already, as after a bad image.
+    assert!(!rejects(3, 3, &[3]) && !rejects(5, 5, &[5, 1]));
+    assert!(!rejects(5, 5, &[1]));
+    // New members are ready before any other restarts. No member is removed before a rejection.
+    assert!(!rejects(5, 3, &[1]) && rejects(3, 5, &[1]));
+}
+
+#[test]
+fn a_running_command_does_not_revert_a_newer_one() {
+    let is_reverted = |listed: &[u64], before: Observed, after: Observed| {
+        let (desired, mut rivals) = (desired(listed), Rivals::default());
+        let mut step = |observed| rivals.check(&observed, next_step(&desired, &observed));
+        step(before);
+        matches!(step(after), Step::Change(..))
+    };
+    let shrunk = || with(cluster(3, 1), 4, removed("c"));
+    assert!(!is_reverted(&[1, 2, 3, 4], cluster(4, 1), shrunk()));
+    assert!(is_reverted(&[1, 2, 3, 4], shrunk(), shrunk()));
+    assert!(!is_reverted(&[1, 2, 3], cluster(3, 1), cluster(5, 1)));
+    assert!(is_reverted(&[1, 2, 3], cluster(5, 1), cluster(5, 1)));
+}
+
+#[test]
 fn random_changes_keep_a_healthy_quorum_and_end_at_the_desired_members() {
     let mut completed = 0;
     for seed in 0..5000 {

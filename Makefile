@@ -48,11 +48,42 @@ SCENARIO_OPTIONS := --out $(TARGET)/jepsen $(if $(filter dev,$(PROFILE)),--rate 
 FIGURES ?= $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/quorate/cost.json
 
 .DEFAULT_GOAL := help
-.PHONY: help setup build-setup lint-rust lint-scripts test-consensus test-nightly build quorate replica lab program programs demo demo-selftest up soak sim dist dist-test deny test test-slow test-ci test-all lint-replica lint-fuzz docs test-store cluster-test examples-test alerts-test browser-test test-faults faults-setup jepsen jepsen-smoke jepsen-selftest jepsen-compare jepsen-calm jepsen-stalled jepsen-distance fuzz http2-test jepsen-setup etcd-diff etcd-selftest etcd-replay etcdctl-test etcd-e2e-test etcd-clients-test kubernetes-test milvus-test check-wire descriptors bench-api bench-backup bench-capacity bench-compaction bench-cost bench-etcd bench-large bench-milvus bench-scale bench-sidecar bench-store fmt lint clean-data datacoord-replay milvus milvus-demo deployments-test etcd-command-test kubeadm-join-test
+.PHONY: help demo up examples-test jepsen milvus milvus-demo clean-data setup build-setup quorate replica build lab program programs dist descriptors docs test test-slow test-consensus test-store test-ci test-nightly test-all fmt lint lint-scripts lint-rust lint-fuzz lint-replica deny check-wire sim soak test-faults faults-setup jepsen-smoke jepsen-compare jepsen-calm jepsen-stalled jepsen-distance jepsen-setup jepsen-selftest demo-selftest fuzz etcd-diff etcd-selftest etcd-replay etcdctl-test etcd-e2e-test etcd-clients-test etcd-command-test http2-test datacoord-replay milvus-test kubernetes-test kubeadm-join-test cluster-test deployments-test azure-test arm64-test dist-test alerts-test browser-test bench-api bench-backup bench-capacity bench-compaction bench-cost bench-milvus bench-scale bench-etcd bench-large bench-sidecar bench-store
 
-help: ## list the targets
+help:
 	@echo "make TARGET, where TARGET is one of"
-	@sed -n 's/^\([a-z0-9-]*\):.*## \(.*\)/  \1\t\2/p' $(MAKEFILE_LIST) | expand -t 18
+	@sed -n -e 's/^##@ /\n/p' -e 's/^\([a-z0-9-]*\):.*## \(.*\)/  \1\t\2/p' $(MAKEFILE_LIST) | expand -t 22
+
+##@ Try it
+
+demo: program ## follow rows through their whole life while the leader and a data node are killed
+	@$(QUORATE) demo
+
+up: program ## run three replicas and two data nodes locally, until Ctrl-C
+	@$(QUORATE) dev --restart --data-dir $(DATA)
+
+examples-test: programs ## run the example clients through a leader kill, and check that the Rust one needs no server code
+	crates=$$(cargo tree --package quorate-example --edges normal) && \
+		! echo "$$crates" | grep -E 'rocksdb|quorate-http2|serde_json'
+	@scripts/examples-test.sh $(BIN)
+
+jepsen: $(if $(SCENARIO),,jepsen-setup) programs ## run one fault scenario: SCENARIO=FILE ETCD=…/etcd; without one, break processes, disks, clocks, networks and the object store at random, as root: DURATION=10m SEED=… NEMESES=kill,rolling OTHER=…/earlier/quorate
+ifdef SCENARIO
+	@$(BIN)/quorate-jepsen scenario "$(SCENARIO)" $(SCENARIO_OPTIONS) $(if $(ETCD),--etcd "$(ETCD)")
+else
+	@scripts/jepsen.sh $(TARGET) $(BIN) --duration $(DURATION) $(if $(SEED),--seed $(SEED)) $(if $(NEMESES),--nemeses $(NEMESES)) $(if $(OTHER),--other $(OTHER))
+endif
+
+milvus: program ## run Milvus 2.3.5 on three replicas that are its etcd and its DataCoord, with sample rows, until Ctrl-C
+	@scripts/milvus.sh $(QUORATE)
+
+milvus-demo: program ## kill the leader while Milvus inserts rows, print the gap, and count the rows
+	@scripts/milvus.sh $(QUORATE) --demo
+
+clean-data: ## delete the cluster of `make up`
+	rm -rf "$(DATA)"
+
+##@ Build
 
 setup: build-setup ## check the dependencies of the build and the tests, and install missing ones
 	@scripts/test-tools.sh
@@ -60,14 +91,14 @@ setup: build-setup ## check the dependencies of the build and the tests, and ins
 build-setup:
 	@scripts/setup.sh
 
-build: build-setup ## compile everything, optimized, into target/release
-	scripts/release.sh
-
 quorate: build-setup ## compile only target/release/quorate, optimized
 	scripts/release.sh --bin quorate
 
 replica: build-setup ## compile quorate without the reference data node, ingest, search and demo
 	scripts/release.sh --replica-only
+
+build: build-setup ## compile everything, optimized, into target/release
+	scripts/release.sh
 
 # The same with soak and benchmarks, which have their own binary.
 lab: build-setup
@@ -85,36 +116,17 @@ program: build-setup
 programs: build-setup
 	$(BUILD)
 
-demo: program ## follow rows through their whole life while the leader and a data node are killed
-	@$(QUORATE) demo
-
-milvus: program ## run Milvus 2.3.5 on three replicas that are its etcd and its DataCoord, with sample rows, until Ctrl-C
-	@scripts/milvus.sh $(QUORATE)
-
-milvus-demo: program ## kill the leader while Milvus inserts rows, print the gap, and count the rows
-	@scripts/milvus.sh $(QUORATE) --demo
-
 dist: lab ## build the files of a release in dist/: Debian package, tar files, chart, licenses and checksums; PGO=0 is faster to build
 	@scripts/dist.sh $(OPTIMIZED)/quorate dist
 
-dist-test: dist ## install the package in a minimal Debian root directory, and run the demo there; as root
-	@scripts/dist-test.sh dist
+descriptors: programs ## write the protocol's descriptor set to OUT=file
+	@test -n "$(OUT)" || { echo "error: say where to: make descriptors OUT=file" >&2; exit 2; }
+	@$(XTASK) descriptors "$(OUT)"
 
-deny: ## check the dependencies for security advisories, licenses and sources; OFFLINE=1 leaves out the advisories
-	@scripts/deny.sh $(if $(OFFLINE),bans licenses sources)
+docs: build-setup ## build the API documentation, with every warning as an error
+	RUSTDOCFLAGS="-D warnings" cargo doc --workspace --no-deps
 
-demo-selftest: program ## check that the demo detects wrong rows, lost objects and orphans
-	@$(QUORATE) demo --selftest
-
-up: program ## run three replicas and two data nodes locally, until Ctrl-C
-	@$(QUORATE) dev --restart --data-dir $(DATA)
-
-# With S3=1 it also needs the S3 server of the tests.
-soak: programs ## run a random workload while cluster processes are killed: MINUTES=3 SEED=… S3=1 FILE=rows.parquet; with ODD=8, eight clients send malformed requests instead
-	@$(BIN)/quorate-lab soak --minutes $(MINUTES) $(if $(ODD),--odd $(ODD)) $(if $(SEED),--seed $(SEED)) $(if $(S3),--s3) $(if $(FILE),--file $(FILE))
-
-sim: programs ## simulate whole clusters from seeds: SEEDS=200 FROM=1; SEED=7 runs one, and prints its trace
-	@$(BIN)/quorate-sim $(if $(SEED),--seed $(SEED),--seeds $(SEEDS) --from $(FROM))
+##@ Test and lint
 
 test: setup programs lint-rust ## before every commit: formatting, lints, checks of the repository, and all tests but the slow ones
 	$(XTASK) layers
@@ -128,6 +140,9 @@ test-slow: setup programs ## the tests that make test leaves out: long simulatio
 
 test-consensus: setup programs ## of the slow tests, the scripted consensus regressions and the check that a seed repeats exactly
 	scripts/test.sh consensus
+
+test-store: setup ## test only the store: openraft's suite, models, crashes, corruption, its example and documentation
+	@scripts/test-store.sh
 
 # A test that cannot run fails these targets instead of being skipped.
 test-ci test-nightly test-all: export NO_SKIPS = 1
@@ -148,49 +163,53 @@ test-nightly: ## what CI leaves out for time: API documentation, replays, the sl
 
 test-all: ## the release gate: CI, the slow tests, and on the optimized build real Milvus, Kubernetes, Prometheus, a browser and the package; as root
 	@scripts/steps.sh test $(COMMON_STEPS) $(EXTRA_STEPS) "deny OFFLINE=1" demo-selftest http2-test "fuzz MINUTES=1" jepsen-stalled \
-		$(foreach step,etcd-clients-test alerts-test browser-test milvus-demo deployments-test kubeadm-join-test,"$(step) PROFILE=release") \
-		"milvus-test MINUTES=1 SILENCE=20 PROFILE=release" "kubernetes-test ROUNDS=1 PROFILE=release" \
-		"sim FROM=11 SEEDS=40 PROFILE=release" dist-test
+		$(foreach step,etcd-clients-test alerts-test browser-test milvus-demo azure-test deployments-test kubeadm-join-test,"$(step) PROFILE=release") \
+		"deployments-test IPV6=1 PROFILE=release" "milvus-test MINUTES=1 SILENCE=20 PROFILE=release" "kubernetes-test ROUNDS=1 PROFILE=release" \
+		"sim FROM=11 SEEDS=40 PROFILE=release" arm64-test dist-test
 
-test-store: setup ## test only the store: openraft's suite, models, crashes, corruption, its example and documentation
-	@scripts/test-store.sh
+fmt: ## format the code
+	cargo fmt --all
+	cargo fmt --manifest-path tests/fuzz/Cargo.toml
 
-cluster-test: program ## test what cluster/ ships: units, TLS, rolling restart, replacing a node
-	@scripts/cluster-test.sh $(QUORATE)
+lint: lint-rust lint-scripts ## check formatting, and run clippy and the linters of scripts with every warning as an error
 
-examples-test: programs ## run the example clients through a leader kill, and check that the Rust one needs no server code
-	crates=$$(cargo tree --package quorate-example --edges normal) && \
-		! echo "$$crates" | grep -E 'rocksdb|quorate-http2|serde_json'
-	@scripts/examples-test.sh $(BIN)
+lint-scripts: ## run the linters of scripts and workflows; needs micromamba
+	scripts/lint-scripts.sh
 
-deployments-test: program ## run the compose files and the chart of cluster/ in network namespaces: with real Milvus and MinIO, scaled, and with lost volumes; as root: ONLY=… OTHER=…/earlier/quorate
-	@scripts/deployments-test.sh $(TARGET) $(QUORATE) $(if $(ONLY),--only $(ONLY)) $(if $(OTHER),--other $(OTHER))
+lint-rust: setup
+	cargo fmt --all --check
+	cargo fmt --manifest-path tests/fuzz/Cargo.toml --check
+	@! make -n help 2>&1 | grep "overriding recipe"
+	cargo clippy --workspace --all-targets -- -D warnings
 
-kubeadm-join-test: program ## swap kubeadm's local etcd for Quorate, and add two members with the real kubeadm; as root
-	@scripts/kubeadm-join-test.sh $(TARGET) $(QUORATE)
+lint-fuzz: setup ## run clippy on the fuzz targets
+	RUSTFLAGS="--cfg fuzzing" cargo clippy --locked --manifest-path tests/fuzz/Cargo.toml --target-dir $(TARGET)/fuzz/lint -- -D warnings
 
-etcd-command-test: program ## start replicas from etcd's flags, change members, and swap a real etcd for Quorate and back: ONLY="swap membership"
-	@scripts/etcd-command-test.sh $(TARGET) $(QUORATE) $(ONLY)
+# quorate-lab would enable the feature again.
+lint-replica: setup ## run clippy on the replica-only build, and on the client without the feature serving
+	cargo clippy --workspace --exclude quorate-lab --no-default-features -- -D warnings
+	cargo clippy --package quorate-example -- -D warnings
 
-alerts-test: programs ## with a real Prometheus, test the alerts and the dashboard in cluster/, and that faults fire etcd's usual alerts
-	@scripts/alerts-test.sh $(TARGET) $(QUORATE)
-	@scripts/etcd-alerts-test.sh $(TARGET) $(QUORATE)
+deny: ## check the dependencies for security advisories, licenses and sources; OFFLINE=1 leaves out the advisories
+	@scripts/deny.sh $(if $(OFFLINE),bans licenses sources)
 
-browser-test: program ## use the console in a real browser while the leader is killed, and check that cross-origin pages cannot change anything; PICTURES=1 saves screenshots in docs/console
-	@PICTURES=$(PICTURES) scripts/browser-test.sh $(QUORATE) $(TARGET)
+check-wire: programs ## compare the proto files with Milvus's releases
+	@scripts/check-wire.sh $(XTASK)
+
+##@ Faults
+
+sim: programs ## simulate whole clusters from seeds: SEEDS=200 FROM=1; SEED=7 runs one, and prints its trace
+	@$(BIN)/quorate-sim $(if $(SEED),--seed $(SEED),--seeds $(SEEDS) --from $(FROM))
+
+# With S3=1 it also needs the S3 server of the tests.
+soak: programs ## run a random workload while cluster processes are killed: MINUTES=3 SEED=… S3=1 FILE=rows.parquet; with ODD=8, eight clients send malformed requests instead
+	@$(BIN)/quorate-lab soak --minutes $(MINUTES) $(if $(ODD),--odd $(ODD)) $(if $(SEED),--seed $(SEED)) $(if $(S3),--s3) $(if $(FILE),--file $(FILE))
 
 test-faults: faults-setup programs ## break the disks of real replicas: power loss, failing fsync, full disks, corrupt files; as root: ROUNDS=8 SEED=… ONLY=power-loss
 	@scripts/test-faults.sh $(TARGET) $(BIN) $(if $(ROUNDS),--rounds $(ROUNDS)) $(if $(SEED),--seed $(SEED)) $(if $(ONLY),--only $(ONLY))
 
 faults-setup:
 	@scripts/test-faults.sh --setup
-
-jepsen: $(if $(SCENARIO),,jepsen-setup) programs ## run one fault scenario: SCENARIO=FILE ETCD=…/etcd; without one, break processes, disks, clocks, networks and the object store at random, as root: DURATION=10m SEED=… NEMESES=kill,rolling OTHER=…/earlier/quorate
-ifdef SCENARIO
-	@$(BIN)/quorate-jepsen scenario "$(SCENARIO)" $(SCENARIO_OPTIONS) $(if $(ETCD),--etcd "$(ETCD)")
-else
-	@scripts/jepsen.sh $(TARGET) $(BIN) --duration $(DURATION) $(if $(SEED),--seed $(SEED)) $(if $(NEMESES),--nemeses $(NEMESES)) $(if $(OTHER),--other $(OTHER))
-endif
 
 jepsen-smoke: jepsen-setup programs ## run Jepsen with every fault once, in a few minutes
 	@scripts/jepsen.sh $(TARGET) $(BIN) --duration 0 --together $(if $(EXCEPT),--except $(EXCEPT)) $(if $(SEED),--seed $(SEED)) $(if $(NEMESES),--nemeses $(NEMESES))
@@ -207,14 +226,6 @@ jepsen-stalled: jepsen-setup faults-setup build ## stall the disks of Quorate an
 jepsen-distance: jepsen-setup faults-setup build ## compare latency, throughput and elections with etcd, with members far apart; as root, on an idle machine: DURATION=10m ROUND_TRIPS=30,100,200 ONLY=quorate TOGETHER=1
 	@scripts/jepsen-compare.sh $(TARGET) distance --duration $(DURATION) $(if $(ROUND_TRIPS),--round-trips $(ROUND_TRIPS)) $(if $(ONLY),--only $(ONLY)) $(if $(TOGETHER),--together)
 
-fuzz: ## fuzz the HTTP/2 server and the bbolt reader, each target for MINUTES=20 of CPU time: ONLY="frames hpack connection bbolt"
-	@scripts/fuzz.sh $(TARGET) $(MINUTES) $(ONLY)
-fuzz: MINUTES = 20
-
-http2-test: build-setup ## run a conformance suite against the HTTP/2 server
-	cargo build --workspace --example sink
-	@scripts/http2-test.sh $(TARGET)/debug/examples/sink
-
 jepsen-setup:
 	@scripts/jepsen.sh --setup
 
@@ -226,6 +237,15 @@ jepsen-selftest: build-setup ## plant bugs in the coordinator, one at a time; th
 			grep -m1 '^VIOLATION.*is gone' || { echo "error: the scenario missed $$bug" >&2; exit 1; }; \
 	done
 
+demo-selftest: program ## check that the demo detects wrong rows, lost objects and orphans
+	@$(QUORATE) demo --selftest
+
+fuzz: ## fuzz the HTTP/2 server and the bbolt reader, each target for MINUTES=20 of CPU time: ONLY="frames hpack connection bbolt"
+	@scripts/fuzz.sh $(TARGET) $(MINUTES) $(ONLY)
+fuzz: MINUTES = 20
+
+##@ Compatibility with etcd, Milvus and Kubernetes
+
 etcd-diff: programs ## send the same random requests to etcd and to three replicas, and compare every response: SEEDS=200 FROM=1 RELEASE=3.7 ETCD=…/etcd
 	@etcd=$(or $(ETCD),$$(scripts/etcd.sh $(TARGET) etcd $(RELEASE))) && $(BIN)/quorate-jepsen etcd-diff --etcd "$$etcd" --seeds $(SEEDS) --from $(FROM)
 
@@ -236,9 +256,6 @@ etcd-selftest: build-setup ## plant a bug in the etcd API's responses; etcd-diff
 etcd-replay: programs ## replay Milvus's recorded etcd requests against new replicas, and compare every response and event
 	@scripts/etcd-replay.sh $(QUORATE) $(XTASK)
 
-datacoord-replay: programs ## replay recorded DataCoord requests against new replicas, and compare every response
-	@scripts/datacoord-replay.sh $(QUORATE) $(XTASK)
-
 etcdctl-test: program ## run etcdctl against three replicas and three etcd members, and compare the output
 	@scripts/etcdctl-test.sh $(TARGET) $(QUORATE)
 
@@ -248,19 +265,51 @@ etcd-e2e-test: program ## run etcd 3.5's own end-to-end tests with Quorate as th
 etcd-clients-test: program ## test etcd clients whose :authority is not a host name: ONLY=grpc,coredns
 	@scripts/etcd-clients-test.sh $(TARGET) $(QUORATE) $(if $(ONLY),--only $(ONLY))
 
-kubernetes-test: program ## run a Kubernetes control plane on three replicas and another on etcd, and inject faults into both ROUNDS=5 times; ONLY=steps,kubeadm RELEASE=1.34.3
-	@scripts/kubernetes-test.sh $(TARGET) $(QUORATE) $(if $(ROUNDS),--rounds $(ROUNDS)) $(if $(ONLY),--only $(ONLY))
+etcd-command-test: program ## start replicas from etcd's flags, change members, and swap a real etcd for Quorate and back: ONLY="swap membership"
+	@scripts/etcd-command-test.sh $(TARGET) $(QUORATE) $(ONLY)
+
+http2-test: build-setup ## run a conformance suite against the HTTP/2 server
+	cargo build --workspace --example sink
+	@scripts/http2-test.sh $(TARGET)/debug/examples/sink
+
+datacoord-replay: programs ## replay recorded DataCoord requests against new replicas, and compare every response
+	@scripts/datacoord-replay.sh $(QUORATE) $(XTASK)
 
 milvus-test: program ## run unmodified Milvus with three replicas as its etcd, then also as its DataCoord, with leader faults for MINUTES=5 in each part; 0 means no faults; a host is lost for SILENCE=90 seconds; ONLY=cluster,cluster-faults SEED=…
 	@scripts/milvus-test.sh $(TARGET) $(QUORATE) --minutes $(MINUTES) $(if $(SILENCE),--silence $(SILENCE)) $(if $(SEED),--seed $(SEED)) $(if $(ONLY),--only $(ONLY))
 milvus-test: MINUTES = 5
 
-check-wire: programs ## compare the proto files with Milvus's releases
-	@scripts/check-wire.sh $(XTASK)
+kubernetes-test: program ## run a Kubernetes control plane on three replicas and another on etcd, and inject faults into both ROUNDS=5 times; ONLY=steps,kubeadm RELEASE=1.34.3
+	@scripts/kubernetes-test.sh $(TARGET) $(QUORATE) $(if $(ROUNDS),--rounds $(ROUNDS)) $(if $(ONLY),--only $(ONLY))
 
-descriptors: programs ## write the protocol's descriptor set to OUT=file
-	@test -n "$(OUT)" || { echo "error: say where to: make descriptors OUT=file" >&2; exit 2; }
-	@$(XTASK) descriptors "$(OUT)"
+kubeadm-join-test: program ## swap kubeadm's local etcd for Quorate, and add two members with the real kubeadm; as root
+	@scripts/kubeadm-join-test.sh $(TARGET) $(QUORATE)
+
+##@ Deployments
+
+cluster-test: program ## test what cluster/ ships: units, TLS, rolling restart, replacing a node
+	@scripts/cluster-test.sh $(QUORATE)
+
+deployments-test: program ## run the compose files and the chart of cluster/ in network namespaces: with real Milvus and MinIO, scaled, and with lost volumes; as root: IPV6=1 ONLY=… OTHER=…/earlier/quorate
+	@scripts/deployments-test.sh $(TARGET) $(QUORATE) $(if $(ONLY),--only $(ONLY)) $(if $(OTHER),--other $(OTHER)) $(if $(IPV6),--ipv6)
+
+azure-test: program ## run the demo, a backup and a restore to a point in time on Azurite, Azure's emulator
+	@scripts/azure-test.sh $(QUORATE)
+
+arm64-test: build-setup ## cross-compile for arm64, and run three replicas under qemu-user
+	@scripts/arm64-test.sh $(TARGET)
+
+dist-test: dist ## install the package in a minimal Debian root directory, and run the demo there; as root
+	@scripts/dist-test.sh dist
+
+alerts-test: programs ## with a real Prometheus, test the alerts and the dashboard in cluster/, and that faults fire etcd's usual alerts
+	@scripts/alerts-test.sh $(TARGET) $(QUORATE)
+	@scripts/etcd-alerts-test.sh $(TARGET) $(QUORATE)
+
+browser-test: program ## use the console in a real browser while the leader is killed, and check that cross-origin pages cannot change anything; PICTURES=1 saves screenshots in docs/console
+	@PICTURES=$(PICTURES) scripts/browser-test.sh $(QUORATE) $(TARGET)
+
+##@ Benchmarks
 
 bench-api: lab ## measure throughput and latency against three replicas
 	@$(LAB) bench api
@@ -294,32 +343,3 @@ bench-sidecar: lab ## measure the sidecar's latency and memory, and count its re
 
 bench-store: lab ## compare the Raft log's write performance with raw fsync on this disk
 	@$(LAB) bench store
-
-fmt: ## format the code
-	cargo fmt --all
-	cargo fmt --manifest-path tests/fuzz/Cargo.toml
-
-lint: lint-rust lint-scripts ## check formatting, and run clippy and the linters of scripts with every warning as an error
-
-lint-scripts: ## run the linters of scripts and workflows; needs micromamba
-	scripts/lint-scripts.sh
-
-lint-rust: setup
-	cargo fmt --all --check
-	cargo fmt --manifest-path tests/fuzz/Cargo.toml --check
-	@! make -n help 2>&1 | grep "overriding recipe"
-	cargo clippy --workspace --all-targets -- -D warnings
-
-lint-fuzz: setup ## run clippy on the fuzz targets
-	RUSTFLAGS="--cfg fuzzing" cargo clippy --locked --manifest-path tests/fuzz/Cargo.toml --target-dir $(TARGET)/fuzz/lint -- -D warnings
-
-# quorate-lab would enable the feature again.
-lint-replica: setup ## run clippy on the replica-only build, and on the client without the feature serving
-	cargo clippy --workspace --exclude quorate-lab --no-default-features -- -D warnings
-	cargo clippy --package quorate-example -- -D warnings
-
-docs: build-setup ## build the API documentation, with every warning as an error
-	RUSTDOCFLAGS="-D warnings" cargo doc --workspace --no-deps
-
-clean-data: ## delete the cluster of `make up`
-	rm -rf "$(DATA)"

@@ -4,10 +4,12 @@
 set -eu
 cd "$(dirname "$0")/.."
 
-if [ "$(uname -sm)" = "Linux x86_64" ]; then
+case $(uname -sm) in
+"Linux x86_64" | "Linux aarch64")
     ROCKSDB_LIB_DIR=$(scripts/rocksdb-source.sh)
     export ROCKSDB_LIB_DIR ROCKSDB_STATIC=1
-fi
+    ;;
+esac
 if [ "${1:-}" = --replica-only ]; then
     exec cargo build --release --package quorate --no-default-features
 fi

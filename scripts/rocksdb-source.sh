@@ -1,6 +1,6 @@
 #!/bin/sh
 # Compiles RocksDB as a static library, once for all checkouts, and prints its directory below ~/.cache/quorate/rocksdb.
-# The flags are for x86-64 Linux.
+# The flags are for Linux on x86-64 or arm64. CXX may name a cross compiler.
 #
 # Each of RocksDB's 343 files reads the same headers again, which is most of the work. Here sixteen files are compiled
 # as one, from the same sources and with the same flags as in the crate librocksdb-sys.
@@ -10,9 +10,17 @@ cd "$(dirname "$0")/.."
 . scripts/packages.sh
 compiler=${CXX:-c++}
 
+# Both have instructions for CRC32. On arm64, RocksDB checks at run time that the CPU has them.
+machine=$("$compiler" -dumpmachine)
+case $machine in
+x86_64-*) march=x86-64-v2 ;;
+aarch64-*) march=armv8-a+crc+crypto ;;
+*) fail "$compiler compiles for $machine, and this script only for x86-64 and arm64" ;;
+esac
+
 # Quorate reads none of RocksDB's per-thread counters, and each of them costs a thread-local lookup for every key.
 flags="-std=c++20 -O2 -fPIC -fno-semantic-interposition -ffunction-sections -fdata-sections -fno-omit-frame-pointer
-    -march=x86-64-v2 -w -include cstdint -DNDEBUG -DNPERF_CONTEXT -DNIOSTATS_CONTEXT -DLZ4=1 -DHAVE_ALIGNED_NEW
+    -march=$march -w -include cstdint -DNDEBUG -DNPERF_CONTEXT -DNIOSTATS_CONTEXT -DLZ4=1 -DHAVE_ALIGNED_NEW
     -DHAVE_UINT128_EXTENSION -DOS_LINUX -DROCKSDB_PLATFORM_POSIX -DROCKSDB_LIB_IO_POSIX
     -DROCKSDB_SCHED_GETCPU_PRESENT -DROCKSDB_AUXV_GETAUXVAL_PRESENT -DROCKSDB_FALLOCATE_PRESENT
     -DROCKSDB_RANGESYNC_PRESENT"

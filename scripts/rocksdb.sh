@@ -18,11 +18,14 @@ version=$(sed -n '/^name = "librocksdb-sys"$/{n;s/^version = ".*+\(.*\)"$/\1/p;q
 name=librocksdb.so.$version
 
 # Elsewhere the crate compiles RocksDB itself, unless ROCKSDB_LIB_DIR is set.
-if [ "$(uname -sm)" != "Linux x86_64" ]; then
-    [ "${ROCKSDB:-source}" = source ] || fail "ROCKSDB=$ROCKSDB works on x86-64 Linux only; set ROCKSDB_LIB_DIR instead"
+case $(uname -sm) in
+"Linux x86_64" | "Linux aarch64") ;;
+*)
+    [ "${ROCKSDB:-source}" = source ] || fail "ROCKSDB=$ROCKSDB needs x86-64 or arm64; set ROCKSDB_LIB_DIR instead"
     rm -f "$config"
     exit 0
-fi
+    ;;
+esac
 
 # usable FILE: whether a shared library loads here and has LZ4, with which data directories are compressed.
 usable() {
@@ -80,7 +83,7 @@ previous() {
 
 case ${ROCKSDB:-} in
 "")
-    shared=$(previous || found ${CONDA_PREFIX:+"$CONDA_PREFIX"} /usr/local /usr/lib/x86_64-linux-gnu /usr/lib64 /usr ||
+    shared=$(previous || found ${CONDA_PREFIX:+"$CONDA_PREFIX"} /usr/local "/usr/lib/$(uname -m)-linux-gnu" /usr/lib64 /usr ||
         from_conda || echo source)
     ;;
 source) shared=source ;;

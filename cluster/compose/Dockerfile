@@ -1,6 +1,7 @@
 # The Quorate container image. Build it from the repository root:
 #   docker build -f cluster/compose/Dockerfile -t quorate --build-arg BUILD_COMMIT=$(git rev-parse --short HEAD) .
-# With `--build-arg ORIGIN=dist`, it takes the binary from the tar file of `make dist` instead of compiling it.
+# That compiles an optimized binary, which takes about an hour on two cores. With `--build-arg ORIGIN=dist`, it takes the
+# binary from the tar file of `make dist` instead.
 # With `--target etcd`, it builds a replacement for etcd's image instead.
 ARG ORIGIN=source
 
@@ -8,16 +9,26 @@ ARG ORIGIN=source
 FROM rust:1.95-bookworm AS source
 FROM debian:bookworm-slim AS dist
 
+# The workspace without its code. It changes only with the manifests, so the dependencies below stay cached.
+FROM ${ORIGIN} AS skeleton
+ARG ORIGIN
+WORKDIR /source
+COPY . .
+RUN cluster/compose/binary.sh "$ORIGIN" skeleton /skeleton
+
 FROM ${ORIGIN} AS build
 ARG ORIGIN
 RUN [ "$ORIGIN" = dist ] || { apt-get update \
-    && apt-get install -y --no-install-recommends cmake g++ libclang-dev make \
+    && apt-get install -y --no-install-recommends cmake g++ libclang-dev make python3 \
     && rm -rf /var/lib/apt/lists/*; }
 WORKDIR /source
+COPY --from=skeleton /skeleton .
+RUN [ "$ORIGIN" = dist ] || scripts/release.sh --locked --bin quorate
+# .dockerignore admits only what the build reads.
 COPY . .
 # The commit that `quorate version` reports; the Git history is not copied.
 ARG BUILD_COMMIT
-RUN cluster/compose/binary.sh "$ORIGIN" /out/quorate
+RUN cluster/compose/binary.sh "$ORIGIN" binary /out/quorate
 
 FROM debian:bookworm-slim AS runtime
 # CA certificates for connecting to object stores.

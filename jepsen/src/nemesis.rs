@@ -27,7 +27,7 @@ pub enum Area {
 }
 
 /// Generates the enum, the list of all kinds, and their names and areas. The comment above a kind is also its text in
-/// `tests/README.md`.
+/// `jepsen/random-faults.md`.
 macro_rules! kinds {
     ($($(#[doc = $doc:literal])* $kind:ident $name:literal $area:ident,)*) => {
         /// Kinds of faults.

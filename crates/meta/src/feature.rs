@@ -19,7 +19,7 @@
 pub const SUPPORTED: u32 = 8;
 
 /// The highest level of the last release. Nothing may be added to it.
-pub const RELEASED: u32 = 7;
+pub const RELEASED: u32 = 8;
 
 /// Level 1: a compaction's result is checked against the deleted rows its data node counted, not against the number of
 /// deletes, of which one may hit many rows.

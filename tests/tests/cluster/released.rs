@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use crate::backup::restored;
 
-const RELEASES: [&str; 2] = ["0.1.0", "0.2.0"];
+const RELEASES: [&str; 3] = ["0.1.0", "0.2.0", "0.3.0"];
 /// The address under which the fixture's replica is a member.
 const HOST: &str = "127.83.17.5";
 

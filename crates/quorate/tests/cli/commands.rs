@@ -172,26 +172,26 @@ fn replicas_read_the_variable_of_the_object_store() {
 }
 
 #[test]
-fn a_replica_advertises_the_first_address_that_its_certificate_has() {
+fn a_replica_advertises_an_address_that_its_certificate_has() {
     let directory = tempfile::tempdir().unwrap();
     let at = directory.path().display();
-    for (host, names, expected) in [("old", "old", "old:1"), ("new", "*.ns.svc", "new.ns.svc:1")] {
-        let certs = format!("certs --out {at} --hosts {host} --names {names}");
+    let warnings = |name: &str| {
+        let certs = format!("certs --out {at} --hosts {name}");
         assert!(quorate(&certs).output().unwrap().status.success());
-        let shown = quorate("config show -o json")
-            .env(
-                "QUORATE_ADVERTISE_CLIENT",
-                format!("{host}.ns.svc:1, {host}:1"),
-            )
-            .env("QUORATE_CLIENT_TLS_CERT", format!("{at}/{host}.pem"))
-            .env("QUORATE_CLIENT_TLS_KEY", format!("{at}/{host}-key.pem"))
+        let checked = quorate("config check")
+            .env("QUORATE_ADVERTISE_CLIENT", "pod.namespace:1, pod:1")
+            .env("QUORATE_CLIENT_TLS_CERT", format!("{at}/{name}.pem"))
+            .env("QUORATE_CLIENT_TLS_KEY", format!("{at}/{name}-key.pem"))
             .output()
             .unwrap();
-        let settings: serde_json::Value = serde_json::from_slice(&shown.stdout).unwrap();
-        let mut settings = settings.as_array().unwrap().iter();
-        let address = settings.find(|setting| setting["key"] == "quorate.advertise.client");
-        assert_eq!(address.unwrap()["value"], expected);
+        String::from_utf8([checked.stdout, checked.stderr].concat()).unwrap()
+    };
+    for name in ["pod", "pod.namespace"] {
+        let text = warnings(name);
+        assert!(!text.contains("is not valid for"), "{text}");
     }
+    let text = warnings("other");
+    assert!(text.contains("is not valid for pod.namespace,"), "{text}");
 }
 
 #[test]

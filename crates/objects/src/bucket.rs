@@ -102,11 +102,7 @@ impl<S: PaginatedListStore> Place<S> {
             };
             let listing = self.store.list_paginated(self.prefix.as_deref(), options);
             let error = match listing.await {
-                Ok(mut page) => {
-                    // Azurite ignores the offset.
-                    let offset = self.offset.as_deref().unwrap_or_default();
-                    let objects = &mut page.result.objects;
-                    objects.retain(|object| object.location.as_ref() > offset);
+                Ok(page) => {
                     self.page_token = page.page_token;
                     self.ended = self.page_token.is_none();
                     return Ok(Some(page.result));
@@ -222,7 +218,12 @@ impl<S: ObjectStore + PaginatedListStore + Clone> ObjectStore for Bucket<S> {
         prefix: Option<&Path>,
         offset: &Path,
     ) -> BoxStream<'static, Result<ObjectMeta>> {
-        objects(Place::new(self.client.clone(), prefix, Some(offset), false))
+        let listed = objects(Place::new(self.client.clone(), prefix, Some(offset), false));
+        // Azurite ignores the offset.
+        let offset = offset.clone();
+        listed
+            .try_filter(move |object| std::future::ready(object.location > offset))
+            .boxed()
     }
 
     async fn list_with_delimiter(&self, prefix: Option<&Path>) -> Result<ListResult> {

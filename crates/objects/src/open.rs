@@ -262,8 +262,8 @@ impl ObjectStoreConfig {
         self.place().map(drop)
     }
 
-    /// Whether it could be opened here: the address makes sense, and for a bucket there are an endpoint and credentials that
-    /// can be used. Nothing is made, and no server is spoken to.
+    /// Whether it could be opened here: the address makes sense, and for a bucket there are an endpoint and credentials
+    /// that can be used. Nothing is made, and no server is spoken to.
     ///
     /// # Errors
     /// What is wrong or missing.

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use futures::future::join_all;
 use quorate_rpc::proto::etcd as api;
-use quorate_tests::cluster::{Cluster, Options, until};
+use quorate_tests::cluster::{Cluster, Options, curl, until};
 use tonic::transport::Channel;
 use tonic::{Code, Streaming};
 
@@ -97,6 +97,17 @@ async fn a_list_may_be_larger_than_the_memory_for_requests() {
             .then_some(())
     })
     .await;
+}
+
+#[tokio::test]
+async fn the_json_gateway_returns_every_key_of_a_list_that_is_sent_in_parts() {
+    const KEYS: usize = 7;
+    let cluster = filled(Options::new(1, 0), KEYS).await;
+    let replica = cluster.etcd_endpoints()[0].parse().unwrap();
+    let range = r#"{"key": "aw==", "range_end": "bA=="}"#;
+    let (code, response) = curl(replica, "POST /v3/kv/range", range).await;
+    let keys = response["kvs"].as_array().map(Vec::len);
+    assert_eq!((code, keys), (200, Some(KEYS)));
 }
 
 #[tokio::test]

@@ -42,7 +42,8 @@ impl EtcdServices {
             header: self.list_header(&list)?,
             ..Default::default()
         };
-        header.encode_raw(&mut first);
+        // Not between the keys: the JSON gateway writes the fields in their order, and would make two lists.
+        first.splice(..0, header.encode_to_vec());
         if list.is_done() {
             return Ok(streamed_response(first, 0, stream::empty().boxed()));
         }

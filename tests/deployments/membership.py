@@ -113,7 +113,7 @@ def lose_quorum(release, writer, options):
     # Many rounds of the leader's loop and of the Job.
     time.sleep(5)
     shown = json.loads(release.command("status", "--output=json").stdout)
-    assert "stop quorate-1.quorate-peers.default.svc:13333, run `quorate recover`" in shown["reason"], shown["reason"]
+    assert "stop quorate-1.quorate-peers:13333, run `quorate recover`" in shown["reason"], shown["reason"]
     assert "member remove" not in json.dumps(shown), shown
     assert sorted(each["role"] == "waiting for init" for each in shown["replicas"]) == [False, True, True], shown
     assert shown["cluster_id"] == cluster["cluster_id"] and not job.process.has_ended()

@@ -13,6 +13,7 @@ use quorate_replica::quorum;
 use quorate_rpc::proto::quorate::admin::{Replica, StatusResponse};
 
 use crate::condition::Condition::{CatchingUp, LeaderUnreachable, Ready, Stalled, Stopping};
+use crate::list::is_name_for;
 use crate::roster::Phase;
 
 pub use problems::{Kind, REPLICAS_CHECK};
@@ -223,7 +224,7 @@ fn replicas_of(cluster: &StatusResponse, reports: &[Report]) -> Vec<ReplicaVerdi
         replica(Some(member), found.cloned().unwrap_or_else(missing))
     }));
     for report in reports.iter().filter(|it| it.is_given) {
-        let has_address = |it: &ReplicaVerdict| it.report.address == report.address;
+        let has_address = |it: &ReplicaVerdict| is_name_for(&report.address, &it.report.address);
         if !replicas.iter().any(has_address) && member_in(report).is_none() {
             replicas.push(replica(None, report.clone()));
         }

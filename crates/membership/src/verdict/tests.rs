@@ -211,3 +211,17 @@ fn only_a_weak_replica_may_stop_while_there_is_one() {
         [false; 3]
     );
 }
+
+#[test]
+fn a_member_that_is_down_appears_once_if_its_name_was_given_without_the_domain() {
+    let model = Model {
+        stopped: 0b100,
+        leader: Some(1),
+        ..Model::default()
+    };
+    let mut reports = model.reports(&IDS);
+    for status in reports.iter_mut().flat_map(|it| &mut it.status) {
+        status.replicas[2].client_address = "h3.domain:1".to_owned();
+    }
+    assert_eq!(judge(&reports).replicas.len(), 3);
+}

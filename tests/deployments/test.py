@@ -235,6 +235,8 @@ def main():
     parser.add_argument("--only", default=",".join(known), help="cases, separated by commas (default: %(default)s)")
     options = parser.parse_args()
     names = options.only.split(",")
+    if options.ipv6 and options.other:
+        parser.error("release 0.2.0 does not listen on IPv6; omit --other")
     if unknown := set(names) - set(known):
         parser.error(f"unknown cases {', '.join(sorted(unknown))}; choose from {', '.join(known)}")
     # pymilvus logs every retry.

@@ -153,6 +153,9 @@ def survive_quorum(replicas, milvus):
     def serves():
         nonlocal restarts
         restarts += milvus.restart_if_exited()
+        # Until Milvus notices that its sessions are lost, it may still serve a query.
+        if not restarts:
+            return None
         with contextlib.suppress(MilvusException, grpc.RpcError):
             connections.disconnect("default")
             connections.connect(host=milvus.host, port=19530, timeout=2)

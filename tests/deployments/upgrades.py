@@ -101,7 +101,11 @@ def from_last_release(options, directory):
     old.quorate = os.path.realpath(options.other or options.quorate)
     with Engine(directory) as engine:
         release = Release(engine, WITH_DATA_NODES)
+        if not options.other:
+            # With that chart's arguments, this binary forms a cluster only if the Service responds.
+            engine.services["quorate"] = "quorate-0"
         release.upgrade(earlier, old)
+        engine.services.clear()
         with Writer(engine, PODS) as writer:
             engine.until("the first write", lambda: writer.acknowledged)
             with step(f"the chart of 0.2.0 is replaced, with {'its' if options.other else 'this'} binary", release, writer, 3):

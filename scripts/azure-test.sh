@@ -68,7 +68,8 @@ ended 1
 "$quorate" snapshot restore az://files/backup --data-dir "$ROOT/2" --initial-cluster "$network.2" --name "$network.2" --until "$moment"
 replica 2
 until_true "the restored cluster has the early write" has early
-! has late || fail "the restore has a write from after $moment"
+restored=$("$quorate" meta list)
+! grep -qw late <<<"$restored" || fail "the restore has a write from after $moment"
 "$quorate" snapshot restore az://files/backup --data-dir "$ROOT/3" --initial-cluster "$network.3" --name "$network.3"
 replica 3
 until_true "the latest state has the late write" has late

@@ -9,6 +9,8 @@ use object_store::CredentialProvider;
 use object_store::aws::AwsCredential;
 use tokio::time::Instant;
 
+use crate::client::Variables;
+
 /// How long keys are used before the file is looked at again.
 const FRESH: Duration = Duration::from_secs(30);
 
@@ -22,8 +24,8 @@ pub(crate) struct CredentialsFile {
 
 impl CredentialsFile {
     /// The file that `AWS_SHARED_CREDENTIALS_FILE` or `AWS_PROFILE` ask for; none when neither does.
-    pub(crate) fn from_env(variable: impl Fn(&str) -> Option<String>) -> Option<Self> {
-        let told = |name: &str| variable(name).filter(|value| !value.is_empty());
+    pub(crate) fn from_env(variables: Variables<'_>) -> Option<Self> {
+        let told = |name: &str| variables.first(&[name]);
         let (file, profile) = (told("AWS_SHARED_CREDENTIALS_FILE"), told("AWS_PROFILE"));
         let path = match file {
             Some(file) => PathBuf::from(file),
@@ -127,11 +129,11 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("credentials");
         let write = |text: &str| std::fs::write(&path, text).unwrap();
-        let file = CredentialsFile::from_env(|name| match name {
+        let file = CredentialsFile::from_env(Variables(&|name| match name {
             "AWS_SHARED_CREDENTIALS_FILE" => Some(path.display().to_string()),
             "AWS_PROFILE" => Some("backup".to_owned()),
             _ => None,
-        })
+        }))
         .unwrap();
         let key = async || file.get_credential().await.unwrap().key_id.clone();
         write("\u{feff}[default]\r\naws_access_key_id=a\r\naws_secret_access_key=b\r\n");
@@ -159,6 +161,9 @@ mod tests {
 
     #[test]
     fn nobody_is_asked_for_a_file_that_no_variable_names() {
-        assert!(CredentialsFile::from_env(|name| (name == "HOME").then(String::new)).is_none());
+        assert!(
+            CredentialsFile::from_env(Variables(&|name| (name == "HOME").then(String::new)))
+                .is_none()
+        );
     }
 }

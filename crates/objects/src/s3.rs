@@ -19,7 +19,7 @@ pub(crate) fn client(
     variables: Variables<'_>,
 ) -> Result<Arc<dyn ObjectStore>, String> {
     let (address, base) = (&place.address, AmazonS3Builder::from_env());
-    let mut builder = with_credentials(base, config, &address.endpoint, variables.0)?
+    let mut builder = with_credentials(base, config, &address.endpoint, variables)?
         .with_bucket_name(&place.bucket)
         // Objects are deleted one by one, and not every server knows the call for many.
         .with_disable_bulk_delete(true)
@@ -52,7 +52,7 @@ fn with_credentials(
     base: AmazonS3Builder,
     config: &ObjectStoreConfig,
     endpoint: &str,
-    variable: impl Fn(&str) -> Option<String>,
+    variables: Variables<'_>,
 ) -> Result<AmazonS3Builder, String> {
     let told = |key: Key| base.get_config_value(&key).filter(|told| !told.is_empty());
     match (config.access_key.is_empty(), config.secret_key.is_empty()) {
@@ -80,7 +80,7 @@ fn with_credentials(
     {
         return Ok(base);
     }
-    if let Some(file) = CredentialsFile::from_env(&variable) {
+    if let Some(file) = CredentialsFile::from_env(variables) {
         file.read()?;
         return Ok(base.with_credentials(Arc::new(file)));
     }
@@ -94,8 +94,7 @@ fn with_credentials(
             false => Err("AWS_CONTAINER_CREDENTIALS_FULL_URI requires AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE".into()),
         };
     }
-    let is_off = variable("AWS_EC2_METADATA_DISABLED").is_some_and(|off| off == "true");
-    if !is_off && is_amazons_machine() {
+    if !variables.is_true("AWS_EC2_METADATA_DISABLED") && is_amazons_machine() {
         return Ok(base);
     }
     Err(format!(
@@ -144,7 +143,8 @@ mod tests {
             (none, "no credentials were given for http://127.0.0.1:9"),
         ] {
             let base = AmazonS3Builder::new();
-            let error = with_credentials(base, &config, &config.endpoint, off).unwrap_err();
+            let error =
+                with_credentials(base, &config, &config.endpoint, Variables(&off)).unwrap_err();
             assert!(error.contains(hint), "{error}");
         }
     }
@@ -153,7 +153,12 @@ mod tests {
     fn container_credentials_need_a_token_file() {
         let base = AmazonS3Builder::new()
             .with_config(Key::ContainerCredentialsFullUri, "http://127.0.0.1:9");
-        let error = with_credentials(base, &ObjectStoreConfig::default(), "", |_| None);
+        let error = with_credentials(
+            base,
+            &ObjectStoreConfig::default(),
+            "",
+            Variables(&|_| None),
+        );
         assert!(error.unwrap_err().contains("TOKEN_FILE"));
     }
 
@@ -168,7 +173,7 @@ mod tests {
                 .with_bucket_name("bucket")
                 .with_access_key_id("theirs")
                 .with_token("session");
-            let builder = with_credentials(base, &config, "", |_| None).unwrap();
+            let builder = with_credentials(base, &config, "", Variables(&|_| None)).unwrap();
             let credentials = builder.build().unwrap().credentials().clone();
             credentials.get_credential().await.unwrap().token.clone()
         };

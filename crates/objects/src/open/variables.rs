@@ -69,7 +69,7 @@ impl ObjectStoreConfig {
         let keys = match id.zip(variables.first(&["AWS_SECRET_ACCESS_KEY"])) {
             Some(keys) => (!variables.is_set("AWS_SESSION_TOKEN")).then_some(keys),
             None => {
-                let file = CredentialsFile::from_env(variables.0).and_then(|file| file.read().ok());
+                let file = CredentialsFile::from_env(variables).and_then(|file| file.read().ok());
                 file.filter(|it| it.token.is_none())
                     .map(|it| (it.key_id, it.secret_key))
             }

@@ -165,7 +165,9 @@ mod tests {
     async fn a_wildcard_accepts_both_families_and_reports_each_client_in_its_own() {
         // Only the families that this machine has.
         let clients = ["127.0.0.1", "::1"].map(|ip| ip.parse::<std::net::IpAddr>().unwrap());
-        let clients = clients.iter().filter(|ip| bind((**ip, 0).into()).is_ok());
+        let clients = clients
+            .iter()
+            .filter(|ip| std::net::TcpListener::bind((**ip, 0)).is_ok());
         for wildcard in ["0.0.0.0:0", "[::]:0"] {
             let listener = Listener::from(listen(wildcard.parse().unwrap()).unwrap());
             let port = listener.tcp_address().unwrap().port();

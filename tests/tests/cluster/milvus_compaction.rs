@@ -31,6 +31,8 @@ const DELTALOG: i64 = COLLECTION + 2000;
 struct Compactor {
     plans: Vec<CompactionPlan>,
     rows: Option<i64>,
+    /// The timestamp of the last of those rows.
+    last_row: u64,
 }
 
 fn one_log(field_id: i64, log_path: String, entries_num: i64) -> Vec<FieldBinlog> {
@@ -46,8 +48,9 @@ fn one_log(field_id: i64, log_path: String, entries_num: i64) -> Vec<FieldBinlog
     }]
 }
 
-fn result_of(plan: &CompactionPlan, rows: Option<i64>) -> CompactionPlanResult {
-    let output = rows.map(|rows| CompactionSegment {
+fn result_of(plan: &CompactionPlan, node: &Compactor) -> CompactionPlanResult {
+    let rows = node.rows;
+    let mut output = rows.map(|rows| CompactionSegment {
         segment_id: OUTPUT,
         num_of_rows: rows,
         insert_logs: match rows {
@@ -60,6 +63,9 @@ fn result_of(plan: &CompactionPlan, rows: Option<i64>) -> CompactionPlanResult {
         },
         ..Default::default()
     });
+    for field in output.iter_mut().flat_map(|it| &mut it.insert_logs) {
+        field.binlogs[0].timestamp_to = node.last_row;
+    }
     let state = rows.map_or(CompactionState::Executing, |_| CompactionState::Completed);
     CompactionPlanResult {
         plan_id: plan.plan_id,
@@ -81,7 +87,7 @@ async fn start_compactor(cluster: &Cluster, milvus: &Milvus) -> Memory<Compactor
             },
         )
         .on(|node, _: CompactionStateRequest| {
-            let results = node.plans.iter().map(|plan| result_of(plan, node.rows));
+            let results = node.plans.iter().map(|plan| result_of(plan, node));
             Ok(CompactionStateResponse {
                 results: results.collect(),
                 ..Default::default()
@@ -328,6 +334,41 @@ async fn an_expired_segment_is_removed_by_its_data_node_and_leaves_an_event() {
         events.contains("10 expired rows of collection docs") && events.contains("TTL: 60 s"),
         "{events}"
     );
+}
+
+// Rule 11.9
+#[tokio::test]
+async fn a_compaction_is_repeated_if_the_data_node_kept_rows_that_had_just_expired() {
+    let options = eager().set("dataCoord.compaction.global.interval", 1);
+    let (cluster, milvus) = taken_over(options, &ancient()).await;
+    let node = start_compactor(&cluster, &milvus).await;
+    let written = SystemTime::UNIX_EPOCH.elapsed().unwrap() - Duration::from_secs(61);
+    node.with(|node| {
+        node.rows = Some(10);
+        node.last_row = u64::try_from(written.as_millis()).unwrap() << 18;
+    });
+    broadcast(&cluster, TTL, "60").await;
+    let plan = until("the data node has a second plan", async || {
+        node.with(|node| node.plans.get(1).cloned())
+    })
+    .await;
+    assert_eq!(plan.segment_binlogs[0].segment_id, OUTPUT);
+}
+
+// Rule 11.9
+#[tokio::test]
+async fn a_segment_says_that_its_compaction_kept_expired_rows() {
+    let (cluster, milvus) = taken_over(eager(), &ancient()).await;
+    let node = start_compactor(&cluster, &milvus).await;
+    node.with(|node| (node.rows, node.last_row) = (Some(10), 1 << 41));
+    broadcast(&cluster, TTL, "60").await;
+    has_segments(&cluster, &[OUTPUT]).await;
+    let shown = cluster
+        .json(&["segments", "show", &OUTPUT.to_string()])
+        .await
+        .to_string();
+    assert!(shown.contains("kept expired rows"), "{shown}");
+    assert_eq!(node.with(|node| node.plans.len()), 1);
 }
 
 #[tokio::test]

@@ -215,11 +215,43 @@ pub fn rewrite(segment: &Segment, now: Ts, policy: &PlanPolicy) -> PlannedCompac
     planned(&CompactionGroup::of(segment), &[segment], now, policy)
 }
 
-/// Whether the data node that wrote a segment left expired rows in it, as those of earlier releases do. Another rewrite
-/// would leave them in again, so there is none while the task that made the segment is remembered.
-pub fn has_unremovable_rows(state: &State, segment: &Segment, files: &[pb::BinlogRef]) -> bool {
-    let plan = state.made_by(segment).map(|task| &task.plan);
-    plan.is_some_and(|plan| ExpiredPart::of(files, Ts(plan.expired_before)).rows > 0)
+/// The compaction that wrote a segment kept rows that had expired, and another one would probably keep them again.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct KeptExpiredRows;
+
+impl KeptExpiredRows {
+    /// Checks a segment with these files, while rows below `before` have expired.
+    pub fn of(
+        state: &State,
+        segment: &Segment,
+        files: &[pb::BinlogRef],
+        before: Ts,
+        policy: &PlanPolicy,
+    ) -> Option<Self> {
+        let planned = state.made_by(segment)?.plan.expired_before;
+        // Milvus's data nodes use their own clocks, which can be behind the leader's. So the next attempt waits as long
+        // as the rows had been expired at the last one, which doubles the wait each time.
+        let waited = match policy.compact.packing {
+            Packing::Milvus => before.0.saturating_sub(planned),
+            Packing::Quorate => 0,
+        };
+        (ExpiredPart::of(files, Ts(planned.saturating_sub(waited))).rows > 0).then_some(Self)
+    }
+}
+
+impl fmt::Display for KeptExpiredRows {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(
+            "its last compaction kept expired rows, so the next one is delayed; check the clock and the release of \
+             the data node",
+        )
+    }
+}
+
+impl PlanReason for KeptExpiredRows {
+    fn rules(&self) -> &'static [&'static str] {
+        &["11.9"]
+    }
 }
 
 /// Whether all rows of a segment are older than `before`, by its last position, which every Flushed segment has.

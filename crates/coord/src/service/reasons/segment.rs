@@ -5,7 +5,7 @@ use std::fmt;
 use quorate_meta::model::{Level, Segment, SegmentState};
 use quorate_meta::plan::PlanReason;
 use quorate_meta::plan::compact::{self, CompactionGroup, IdleReason, SkipReason};
-use quorate_meta::plan::expiry::{ExpiredPart, expiry_action};
+use quorate_meta::plan::expiry::{ExpiredPart, ExpiryAction, KeptExpiredRows, expiry_action};
 use quorate_meta::plan::flush::{NotFlushable, flush_target, flushable};
 use quorate_meta::plan::gc::{may_condemn, may_delete};
 use quorate_meta::text::format_duration;
@@ -203,10 +203,18 @@ impl Coordinator {
         }
         let lasting = aging(state, &group, &plan, scope).and_then(|aging| {
             let aging = Some(aging).filter(|aging| aging.segments.contains(&segment.id))?;
-            let expired = ExpiredPart::of(&self.files_of(segment.id).ok()?, aging.before);
-            expiry_action(segment, expired, aging.before, &policy, false).err()
+            let files = self.files_of(segment.id).ok()?;
+            let expired = ExpiredPart::of(&files, aging.before);
+            match expiry_action(segment, expired, aging.before, &policy, false) {
+                Ok(ExpiryAction::Dropped) => None,
+                Ok(ExpiryAction::Rewritten) => {
+                    KeptExpiredRows::of(state, segment, &files, aging.before, &policy)
+                        .map(|kept| reason("compacted", &kept, next))
+                }
+                Err(few) => Some(reason("compacted", &few, next)),
+            }
         });
-        reasons.extend(lasting.map(|lasting| reason("compacted", &lasting, next)));
+        reasons.extend(lasting);
         // What stops all compactions is no reason for a segment that would be left alone anyway.
         let would_stay = matches!(
             skip,

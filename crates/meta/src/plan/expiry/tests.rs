@@ -165,7 +165,7 @@ fn only_what_compaction_leaves_alone_is_looked_at() {
 #[test]
 fn what_a_data_node_left_in_is_not_rewritten_over_and_over() {
     let (output, files) = (segment(1), [file(100, 30, 14)]);
-    let is_left_in = |expired_before: u64, outputs: Vec<i64>| {
+    let is_delayed = |packing, expired_before: u64, before: u64, outputs: Vec<i64>| {
         let plan = pb::StartCompaction {
             plan_id: 9,
             collection_id: 1,
@@ -189,10 +189,20 @@ fn what_a_data_node_left_in_is_not_rewritten_over_and_over() {
             }))],
             events: vec![],
         });
-        has_unremovable_rows(&state, &output, &files)
+        let mut policy = policy();
+        policy.compact.packing = packing;
+        KeptExpiredRows::of(&state, &output, &files, Ts(before), &policy).is_some()
     };
-    assert!(is_left_in(15, vec![1]));
-    assert!(!is_left_in(14, vec![1]), "they have expired since");
-    assert!(!is_left_in(0, vec![1]));
-    assert!(!is_left_in(15, vec![2]));
+    assert!(is_delayed(Packing::Quorate, 15, 1000, vec![1]));
+    for packing in [Packing::Quorate, Packing::Milvus] {
+        assert!(
+            !is_delayed(packing, 14, 15, vec![1]),
+            "they have expired since"
+        );
+        assert!(!is_delayed(packing, 0, 15, vec![1]));
+        assert!(!is_delayed(packing, 15, 15, vec![2]));
+    }
+    // With Milvus, the delay is as long as the rows had been expired.
+    assert!(is_delayed(Packing::Milvus, 24, 33, vec![1]));
+    assert!(!is_delayed(Packing::Milvus, 24, 34, vec![1]));
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use quorate_meta::command::Command;
 use quorate_meta::plan::compact::{CompactionGroup, GroupPlan, PlannedCompaction};
 use quorate_meta::plan::expiry::{
-    self, ExpiredPart, ExpiryAction, expiry_action, has_unremovable_rows, ttl_ms,
+    self, ExpiredPart, ExpiryAction, KeptExpiredRows, expiry_action, ttl_ms,
 };
 use quorate_meta::{CollectionId, SegmentId, State, Ts, pb};
 
@@ -107,8 +107,10 @@ pub(crate) async fn rewrite_or_drop(
             {
                 Some(Ok(ExpiryAction::Dropped)) => judged.over.push(id),
                 Some(Ok(ExpiryAction::Rewritten)) => {
-                    let segment = segment
-                        .filter(|segment| forced || !has_unremovable_rows(&state, segment, &files));
+                    let kept = |segment| {
+                        KeptExpiredRows::of(&state, segment, &files, aging.before, &policy)
+                    };
+                    let segment = segment.filter(|&segment| forced || kept(segment).is_none());
                     let task = segment.map(|segment| expiry::rewrite(segment, now, &policy));
                     judged.tasks.extend(task);
                 }

@@ -42,6 +42,7 @@ use crate::transport::causes::causes_of;
 use crate::transport::channel::{self, ChannelOptions, ConnectError};
 use crate::transport::tls::TlsError;
 use crate::transport::token::BearerToken;
+#[cfg(feature = "serving")]
 pub(crate) use attempt::is_connect_error;
 use calling::Calling;
 use login::UserToken;

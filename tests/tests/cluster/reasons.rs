@@ -219,6 +219,36 @@ async fn a_segment_waits_to_be_full_and_then_for_its_writers() {
     is_waiting(&world.why(sealed).await[0], "flushed", &["4.2"]);
 }
 
+// Rule 4.2
+#[tokio::test]
+async fn a_new_owner_is_asked_to_flush_only_after_its_own_time_tick() {
+    let options = Options::new(1, 0).set("dataCoord.segmentFlushInterval", "10ms");
+    let mut world = World::new(options).await;
+    let segment = world.grow().await;
+    world.cluster.json(&["flush", "--collection", "docs"]).await;
+    let tick_until_asked = async |world: &World| {
+        until("the owner is asked to flush", async || {
+            world.tick(segment, 42).await;
+            world.node.flushes().contains(&segment).then_some(())
+        })
+        .await;
+    };
+    tick_until_asked(&world).await;
+
+    let next = FakeDataNode::start(&world.cluster).await;
+    let previous = std::mem::replace(&mut world.node, next);
+    let cluster = &world.cluster;
+    cluster
+        .json(&["nodes", "drain", &previous.id.to_string()])
+        .await;
+    cluster.watched(&world.channel(), Some(world.node.id)).await;
+    let why = world.why(segment).await;
+    is_waiting(&why[0], "flushed", &["4.2"]);
+    assert_eq!(measure(&why[0], "time_tick_ts").0, 0);
+    assert_eq!(world.node.flushes(), [0; 0]);
+    tick_until_asked(&world).await;
+}
+
 #[tokio::test]
 async fn a_flushed_segment_waits_for_deletes_and_a_dropped_one_for_its_time() {
     let setting = "dataCoord.compaction.levelzero.forceTrigger.deltalogMinNum";

@@ -18,8 +18,10 @@ use tokio::sync::OwnedMutexGuard;
 /// What the leader remembers of a channel.
 #[derive(Debug, Default)]
 pub struct ChannelGrants {
-    /// Latest time tick.
+    /// The highest time tick of any owner.
     pub tick: Ts,
+    /// The last time tick, with the assignment epoch of its sender.
+    last_tick: (i64, Ts),
     /// Boxed, because a node of the map has space for eleven entries, and most channels have one.
     segments: BTreeMap<SegmentId, Box<SegmentGrants>>,
 }
@@ -52,9 +54,21 @@ impl ChannelGrants {
         self.segments.entry(segment).or_default().own = true;
     }
 
-    /// Takes in a time tick of the data node: grants that have expired are dropped, and reported rows only grow.
-    pub fn tick(&mut self, ts: Ts, rows: impl IntoIterator<Item = (SegmentId, i64)>) {
+    /// How far the channel's current owner has consumed it; zero = unknown. A new owner starts at the checkpoint, so it
+    /// would flush a segment without its last rows if it were asked by an earlier owner's tick.
+    pub fn consumed(&self, state: &State, channel: &str) -> Ts {
+        let (epoch, tick) = self.last_tick;
+        let current = state
+            .channel(channel)
+            .filter(|row| row.assignment_epoch == epoch);
+        current.map_or(Ts::ZERO, |_| tick)
+    }
+
+    /// Takes in a time tick from the owner in this assignment epoch: grants that have expired are dropped, and reported
+    /// rows only grow.
+    pub fn tick(&mut self, epoch: i64, ts: Ts, rows: impl IntoIterator<Item = (SegmentId, i64)>) {
         self.tick = self.tick.max(ts);
+        self.last_tick = (epoch, ts);
         for (segment, rows) in rows {
             let entry = self.segments.entry(segment).or_default();
             entry.reported_rows = entry.reported_rows.max(rows);
@@ -251,9 +265,9 @@ mod tests {
             candidate.map(|candidate| candidate.used_rows)
         };
         assert_eq!(used(&grants), Ok(35));
-        grants.tick(Ts(8), [(segment.id, 20)]);
+        grants.tick(1, Ts(8), [(segment.id, 20)]);
         assert_eq!(used(&grants), Ok(55));
-        grants.tick(Ts(9), [(segment.id, 7)]);
+        grants.tick(1, Ts(9), [(segment.id, 7)]);
         assert_eq!(used(&grants), Ok(25), "reported rows only grow");
     }
 }

@@ -457,7 +457,7 @@ fn size_of(state: &State, segment: &Segment, rows: i64) -> u64 {
     segment.size_bytes.saturating_add(buffered_bytes)
 }
 
-/// Asks the owner to flush sealed segments whose last grants the time tick has passed.
+/// Asks the owner to flush sealed segments whose last grants its own time tick has passed.
 /// Losing the call is harmless: a later round sends it again.
 async fn dispatch_segments(
     coordinator: &Arc<Coordinator>,
@@ -474,13 +474,14 @@ async fn dispatch_segments(
         let Ok(owner) = flush_target(&state, channel).cloned() else {
             return;
         };
+        let consumed = grants.consumed(&state, channel);
         let mut noted = memory.noted.lock();
         let due: Vec<_> = state
             .unflushed_on(channel)
             .filter(|segment| state.effective_state(segment) == SegmentState::Sealed)
             .filter(|segment| {
                 let rows = grants.rows(segment.id, segment.rows);
-                flushable(segment, rows, grants.tick).is_ok()
+                flushable(segment, rows, consumed).is_ok()
                     && noted
                         .segments
                         .get(&segment.id)

@@ -39,14 +39,15 @@ impl Coordinator {
         for tick in &request.msgs {
             let source = source_of(request.base.as_ref());
             let source = source.or_else(|| source_of(tick.base.as_ref()));
-            let owner = {
+            let epoch = {
                 let state = self.state();
                 let channel = state.channel(&tick.channel_name);
-                channel.and_then(|channel| channel.node())
+                let owned = channel.filter(|channel| source.is_some() && channel.node() == source);
+                owned.map(|channel| channel.assignment_epoch)
             };
-            if owner.is_none() || owner != source {
+            let Some(epoch) = epoch else {
                 continue;
-            }
+            };
             if let Err(problem) = validation::check_timestamp("a time tick", tick.timestamp, now) {
                 refused.get_or_insert(problem);
                 continue;
@@ -54,7 +55,7 @@ impl Coordinator {
             let rows = self.believed_rows(tick, &mut refused);
             let grants = scope.grants.channel(&tick.channel_name);
             let mut grants = grants.lock().await;
-            grants.tick(Ts(tick.timestamp), rows);
+            grants.tick(epoch, Ts(tick.timestamp), rows);
             // Most ticks make nothing due. Checking here, with the rows in the CPU's cache, lets the loop sleep.
             if is_due(
                 &self.state(),

@@ -146,7 +146,7 @@ impl Coordinator {
         let next = Some(SEGMENTS_SWEEP);
         let rows = grants.rows(segment.id, segment.rows);
         let asked = flush_target(state, &segment.channel).and_then(|owner| {
-            flushable(segment, rows, grants.tick)?;
+            flushable(segment, rows, grants.consumed(state, &segment.channel))?;
             Ok(owner.id)
         });
         match asked {

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Checks for the Rust tools that only tests and lints need, and installs the test runner.
+# Checks for the tools that only tests and lints need, and installs curl and the test runner.
 set -eu
 # shellcheck source=scripts/packages.sh
 . "$(dirname "$0")/packages.sh"
@@ -7,6 +7,8 @@ set -eu
 . "$(dirname "$0")/conda.sh"
 nextest=0.9.132
 
+need curl command -v curl
+install_missing setup
 cargo fmt --version >/dev/null 2>&1 ||
     fail "rustfmt is missing; install it with: rustup component add rustfmt"
 cargo clippy --version >/dev/null 2>&1 ||

@@ -4,6 +4,7 @@ use std::time::{Duration, SystemTime};
 
 use prost::Message;
 use quorate_fakes::{FakeServer, Memory};
+use quorate_meta::Ts;
 use quorate_rpc::proto::milvus::common::{CompactionState, MsgBase, SegmentState, Status};
 use quorate_rpc::proto::milvus::data::data_coord_client::DataCoordClient;
 use quorate_rpc::proto::milvus::data::{
@@ -345,7 +346,7 @@ async fn a_compaction_is_repeated_if_the_data_node_kept_rows_that_had_just_expir
     let written = SystemTime::UNIX_EPOCH.elapsed().unwrap() - Duration::from_secs(61);
     node.with(|node| {
         node.rows = Some(10);
-        node.last_row = u64::try_from(written.as_millis()).unwrap() << 18;
+        node.last_row = Ts::from_ms(written.as_millis().try_into().unwrap()).0;
     });
     broadcast(&cluster, TTL, "60").await;
     let plan = until("the data node has a second plan", async || {

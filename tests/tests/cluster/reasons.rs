@@ -66,10 +66,27 @@ impl World {
 
     /// Reports how many rows of a segment the data node has.
     async fn tick(&self, segment: i64, rows: i64) {
+        let now = self.cluster.alloc_timestamps(1).await;
+        self.tick_at(now, segment, rows).await;
+    }
+
+    /// Sends time ticks until the data node is asked once more to flush the segment.
+    async fn tick_until_asked(&self, segment: i64) {
+        let before = self.node.flushes().len();
+        until("the owner is asked to flush", async || {
+            self.tick(segment, 42).await;
+            self.node.flushes()[before..]
+                .contains(&segment)
+                .then_some(())
+        })
+        .await;
+    }
+
+    async fn tick_at(&self, timestamp: u64, segment: i64, rows: i64) {
         let tick = DataNodeTtMsg {
             base: self.node.base(),
             channel_name: self.channel(),
-            timestamp: self.cluster.alloc_timestamps(1).await,
+            timestamp,
             segments_stats: vec![SegmentStats {
                 segment_id: segment,
                 num_rows: rows,
@@ -226,14 +243,7 @@ async fn a_new_owner_is_asked_to_flush_only_after_its_own_time_tick() {
     let mut world = World::new(options).await;
     let segment = world.grow().await;
     world.cluster.json(&["flush", "--collection", "docs"]).await;
-    let tick_until_asked = async |world: &World| {
-        until("the owner is asked to flush", async || {
-            world.tick(segment, 42).await;
-            world.node.flushes().contains(&segment).then_some(())
-        })
-        .await;
-    };
-    tick_until_asked(&world).await;
+    world.tick_until_asked(segment).await;
 
     let next = FakeDataNode::start(&world.cluster).await;
     let previous = std::mem::replace(&mut world.node, next);
@@ -246,7 +256,36 @@ async fn a_new_owner_is_asked_to_flush_only_after_its_own_time_tick() {
     is_waiting(&why[0], "flushed", &["4.2"]);
     assert_eq!(measure(&why[0], "time_tick_ts").0, 0);
     assert_eq!(world.node.flushes(), [0; 0]);
-    tick_until_asked(&world).await;
+    world.tick_until_asked(segment).await;
+}
+
+// Rules 4.2, 5.8
+#[tokio::test]
+async fn a_delayed_time_tick_does_not_count_after_a_channel_returns_to_its_node() {
+    let options = Options::new(1, 0)
+        .set("dataCoord.segmentFlushInterval", "10ms")
+        .set("quorate.node.flushTimeout", "2s");
+    let world = World::new(options).await;
+    let (cluster, channel) = (&world.cluster, world.channel());
+    let segment = world.grow().await;
+    cluster.json(&["flush", "--collection", "docs"]).await;
+    world.tick_until_asked(segment).await;
+    let delayed = cluster.alloc_timestamps(1).await;
+
+    // The node saves nothing, so it loses the channel, and no other node can take it.
+    let epoch = async || cluster.watched(&channel, None).await.assignment_epoch;
+    let first = epoch().await;
+    until("the channel returns", async || {
+        (epoch().await > first).then_some(())
+    })
+    .await;
+    let why = until("the segment waits for a time tick", async || {
+        world.tick_at(delayed, segment, 42).await;
+        Some(world.why(segment).await).filter(|why| why.to_string().contains("time_tick_ts"))
+    })
+    .await;
+    assert_eq!(measure(&why[0], "time_tick_ts").0, 0);
+    world.tick_until_asked(segment).await;
 }
 
 #[tokio::test]

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use quorate_meta::model::{Segment, SegmentState};
+use quorate_meta::model::{Channel, Segment, SegmentState};
 use quorate_meta::plan::allocate::{GrantableSegment, NotGrantable, may_grant};
 use quorate_meta::state::State;
 use quorate_meta::{CollectionId, PartitionId, SegmentId, Ts};
@@ -20,10 +20,18 @@ use tokio::sync::OwnedMutexGuard;
 pub struct ChannelGrants {
     /// The highest time tick of any owner.
     pub tick: Ts,
-    /// The last time tick, with the assignment epoch of its sender.
-    last_tick: (i64, Ts),
+    owner: OwnerProgress,
     /// Boxed, because a node of the map has space for eleven entries, and most channels have one.
     segments: BTreeMap<SegmentId, Box<SegmentGrants>>,
+}
+
+/// How far a data node has consumed the channel in one assignment.
+#[derive(Debug, Default)]
+struct OwnerProgress {
+    epoch: i64,
+    consumed: Ts,
+    /// Time ticks name no assignment. Those up to this one may be delayed ticks of the node's previous assignment.
+    stale_until: Ts,
 }
 
 #[derive(Debug, Default)]
@@ -57,18 +65,30 @@ impl ChannelGrants {
     /// How far the channel's current owner has consumed it; zero = unknown. A new owner starts at the checkpoint, so it
     /// would flush a segment without its last rows if it were asked by an earlier owner's tick.
     pub fn consumed(&self, state: &State, channel: &str) -> Ts {
-        let (epoch, tick) = self.last_tick;
         let current = state
             .channel(channel)
-            .filter(|row| row.assignment_epoch == epoch);
-        current.map_or(Ts::ZERO, |_| tick)
+            .filter(|row| row.assignment_epoch == self.owner.epoch);
+        current.map_or(Ts::ZERO, |_| self.owner.consumed)
     }
 
-    /// Takes in a time tick from the owner in this assignment epoch: grants that have expired are dropped, and reported
-    /// rows only grow.
-    pub fn tick(&mut self, epoch: i64, ts: Ts, rows: impl IntoIterator<Item = (SegmentId, i64)>) {
+    /// Records the time tick `ts`, which arrived from the owner of `channel` at the time `now`.
+    pub fn note_consumed(&mut self, channel: &Channel, ts: Ts, now: Ts) {
+        if self.owner.epoch != channel.assignment_epoch {
+            let has_returned = channel.last_node == channel.node();
+            self.owner = OwnerProgress {
+                epoch: channel.assignment_epoch,
+                consumed: Ts::ZERO,
+                stale_until: if has_returned { now } else { Ts::ZERO },
+            };
+        }
+        if ts > self.owner.stale_until {
+            self.owner.consumed = ts;
+        }
+    }
+
+    /// Takes in a time tick of the data node: grants that have expired are dropped, and reported rows only grow.
+    pub fn tick(&mut self, ts: Ts, rows: impl IntoIterator<Item = (SegmentId, i64)>) {
         self.tick = self.tick.max(ts);
-        self.last_tick = (epoch, ts);
         for (segment, rows) in rows {
             let entry = self.segments.entry(segment).or_default();
             entry.reported_rows = entry.reported_rows.max(rows);
@@ -265,9 +285,9 @@ mod tests {
             candidate.map(|candidate| candidate.used_rows)
         };
         assert_eq!(used(&grants), Ok(35));
-        grants.tick(1, Ts(8), [(segment.id, 20)]);
+        grants.tick(Ts(8), [(segment.id, 20)]);
         assert_eq!(used(&grants), Ok(55));
-        grants.tick(1, Ts(9), [(segment.id, 7)]);
+        grants.tick(Ts(9), [(segment.id, 7)]);
         assert_eq!(used(&grants), Ok(25), "reported rows only grow");
     }
 }

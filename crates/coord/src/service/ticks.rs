@@ -39,13 +39,10 @@ impl Coordinator {
         for tick in &request.msgs {
             let source = source_of(request.base.as_ref());
             let source = source.or_else(|| source_of(tick.base.as_ref()));
-            let epoch = {
-                let state = self.state();
-                let channel = state.channel(&tick.channel_name);
-                let owned = channel.filter(|channel| source.is_some() && channel.node() == source);
-                owned.map(|channel| channel.assignment_epoch)
-            };
-            let Some(epoch) = epoch else {
+            let channel = self.state().channel(&tick.channel_name).cloned();
+            let owned =
+                channel.filter(|row| source.is_some_and(|node| row.is_owned_by(node, None)));
+            let Some(channel) = owned else {
                 continue;
             };
             if let Err(problem) = validation::check_timestamp("a time tick", tick.timestamp, now) {
@@ -55,7 +52,8 @@ impl Coordinator {
             let rows = self.believed_rows(tick, &mut refused);
             let grants = scope.grants.channel(&tick.channel_name);
             let mut grants = grants.lock().await;
-            grants.tick(epoch, Ts(tick.timestamp), rows);
+            grants.tick(Ts(tick.timestamp), rows);
+            grants.note_consumed(&channel, Ts(tick.timestamp), now);
             // Most ticks make nothing due. Checking here, with the rows in the CPU's cache, lets the loop sleep.
             if is_due(
                 &self.state(),

@@ -318,8 +318,11 @@ fn exit_codes_tell_a_wrong_command_from_a_cluster_that_is_not_there() {
     let output = quorate(&[nobody], &list);
     assert_eq!(output.status.code(), Some(3));
     let error = String::from_utf8(output.stderr).unwrap();
-    assert!(error.starts_with("error: "), "{error}");
-    assert_eq!(error.lines().count(), 1);
+    // On a slow machine the command takes long enough to report progress first.
+    let is_progress = |line: &&str| line.starts_with("still waiting for ");
+    let lines: Vec<_> = error.lines().skip_while(is_progress).collect();
+    assert_eq!(lines.len(), 1, "{error}");
+    assert!(lines[0].starts_with("error: "), "{error}");
     assert_eq!(
         quorate(&["nowhere:port".to_owned()], &list).status.code(),
         Some(2)

@@ -275,13 +275,11 @@ async fn a_delayed_time_tick_does_not_count_after_a_channel_returns_to_its_node(
     // The node saves nothing, so it loses the channel, and no other node can take it.
     let epoch = async || cluster.watched(&channel, None).await.assignment_epoch;
     let first = epoch().await;
-    until("the channel returns", async || {
-        (epoch().await > first).then_some(())
-    })
-    .await;
-    let why = until("the segment waits for a time tick", async || {
+    let why = until("a later assignment gets the delayed tick", async || {
+        let later = Some(epoch().await).filter(|epoch| *epoch > first)?;
         world.tick_at(delayed, segment, 42).await;
-        Some(world.why(segment).await).filter(|why| why.to_string().contains("time_tick_ts"))
+        let why = world.why(segment).await;
+        (epoch().await == later).then_some(why)
     })
     .await;
     assert_eq!(measure(&why[0], "time_tick_ts").0, 0);

@@ -34,6 +34,9 @@ const GC_TIMEOUT: Duration = Duration::from_secs(330);
 /// A call ends after some seconds, but the keys of a large Milvus take longer to delete.
 const MOVE_TIMEOUT: Duration = Duration::from_secs(120);
 
+/// A physical compaction waits up to 600 s until the history is deleted.
+const COMPACT_TIMEOUT: Duration = Duration::from_secs(630);
+
 /// The table.
 pub(super) static CALLS: &[Call] = &[
     reads("/milvus.proto.data.DataCoord/GetComponentStates", ANY_ROLE).local(),
@@ -589,6 +592,7 @@ pub(super) static CALLS: &[Call] = &[
     // Kubernetes does it every five minutes.
     routine("/etcdserverpb.KV/Compact", WRITER, UNRELATED)
         .within_bounds()
+        .within(COMPACT_TIMEOUT)
         .gateway(&["kv/compaction"]),
     reads("/etcdserverpb.Watch/Watch", READER)
         .within_bounds()

@@ -48,7 +48,7 @@ SCENARIO_OPTIONS := --out $(TARGET)/jepsen $(if $(filter dev,$(PROFILE)),--rate 
 FIGURES ?= $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/quorate/cost.json
 
 .DEFAULT_GOAL := help
-.PHONY: help demo up examples-test jepsen milvus milvus-demo clean-data setup build-setup quorate replica build lab program programs dist descriptors docs test test-slow test-consensus test-store test-ci test-nightly test-all fmt lint lint-scripts lint-rust lint-fuzz lint-replica deny check-wire sim soak test-faults faults-setup jepsen-smoke jepsen-compare jepsen-calm jepsen-stalled jepsen-distance jepsen-setup jepsen-selftest demo-selftest fuzz etcd-diff etcd-selftest etcd-replay etcdctl-test etcd-e2e-test etcd-clients-test etcd-command-test http2-test datacoord-replay milvus-test kubernetes-test kubeadm-join-test cluster-test deployments-test azure-test arm64-test dist-test alerts-test browser-test bench-api bench-backup bench-capacity bench-compaction bench-cost bench-milvus bench-scale bench-etcd bench-large bench-sidecar bench-store
+.PHONY: help demo up examples-test jepsen milvus milvus-demo clean-data setup build-setup quorate replica build optimized lab program programs dist descriptors docs test test-slow test-consensus test-store test-ci test-nightly test-all fmt lint lint-scripts lint-rust lint-fuzz lint-replica deny check-wire sim soak test-faults faults-setup jepsen-smoke jepsen-compare jepsen-calm jepsen-stalled jepsen-distance jepsen-setup jepsen-selftest demo-selftest fuzz etcd-diff etcd-selftest etcd-replay etcdctl-test etcd-e2e-test etcd-clients-test etcd-command-test http2-test datacoord-replay milvus-test kubernetes-test kubeadm-join-test cluster-test deployments-test azure-test arm64-test dist-test alerts-test browser-test bench-api bench-backup bench-capacity bench-compaction bench-cost bench-milvus bench-scale bench-etcd bench-large bench-sidecar bench-store
 
 help:
 	@echo "make TARGET, where TARGET is one of"
@@ -100,10 +100,15 @@ replica: build-setup ## compile quorate without the reference data node, ingest,
 build: build-setup ## compile everything, optimized, into target/release
 	scripts/release.sh
 
-# The same with soak and benchmarks, which have their own binary.
-lab: build-setup
-	scripts/release.sh --bin quorate --bin quorate-jepsen --bin quorate-lab --bin quorate-s3
+# The programs of a release. With PGO, only pgo.sh links quorate, which is the longest step of a build.
+optimized: build-setup
+	scripts/release.sh --bin quorate-jepsen --bin quorate-lab $(if $(filter 0,$(PGO)),--bin quorate)
 	$(if $(filter 1,$(PGO)),scripts/pgo.sh $(TARGET))
+
+# The same with the S3 server, for the benchmarks.
+lab: optimized
+	scripts/release.sh --bin quorate-s3
+	$(if $(filter 1,$(PGO)),cp --remove-destination $(TARGET)/release/quorate-s3 $(OPTIMIZED))
 
 # quorate, built with PROFILE. Unless an optimized one is there, target/release/quorate links to it: the manual puts
 # that directory on the PATH.
@@ -116,7 +121,7 @@ program: build-setup
 programs: build-setup
 	$(BUILD)
 
-dist: lab ## build the files of a release in dist/: Debian package, tar files, chart, licenses and checksums; PGO=0 is faster to build
+dist: optimized ## build the files of a release in dist/: Debian package, tar files, chart, licenses and checksums; PGO=0 is faster to build
 	@scripts/dist.sh $(OPTIMIZED)/quorate dist
 
 descriptors: programs ## write the protocol's descriptor set to OUT=file

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Builds quorate with profile-guided optimization: pgo.sh TARGET. The result is TARGET/pgo/quorate, beside copies of
-# quorate-lab and quorate-s3. `make lab` must have run: the benchmarks are the training load, and its dependencies are
-# reused.
+# quorate-jepsen and quorate-lab. Those must be in TARGET/release: the benchmarks are the training load, and their
+# dependencies are reused.
 set -euo pipefail
 target=$(realpath "$1")
 cd "$(dirname "$0")/.."
@@ -62,8 +62,8 @@ train() {
     local etcd
     etcd=$(scripts/etcd.sh "$target")
     rm -rf "$pgo/raw"
-    cp "$target"/release/quorate-{lab,s3} "$pgo/generate/release/"
-    bench etcd --etcd "$etcd" --rounds 2 --seconds 2
+    cp "$target/release/quorate-lab" "$pgo/generate/release/"
+    bench etcd --etcd "$etcd" --rounds 1 --seconds 2
     bench api --seconds 1
     bench capacity --collections 100 --channels 1000 --nodes 100 --segments 20000 --seconds 10
     bench milvus --segments 10000 --rounds 1
@@ -77,4 +77,4 @@ profdata=$(find_profdata)
 build generate
 [ "$profile" -nt "$pgo/generate/release/quorate" ] || train
 build use
-cp --remove-destination "$pgo/use/release/quorate" "$target"/release/quorate-{jepsen,lab,s3} "$pgo/"
+cp --remove-destination "$pgo/use/release/quorate" "$target"/release/quorate-{jepsen,lab} "$pgo/"

@@ -7,6 +7,7 @@ cd "$(dirname "$0")/.."
 . scripts/packages.sh
 [ "$(id -u)" = 0 ] || fail "only root can install a system into a folder"
 need debootstrap command -v debootstrap
+need iproute2 command -v ip
 need lintian command -v lintian
 need systemd command -v systemd-analyze
 install_missing dist-test

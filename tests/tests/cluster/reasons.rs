@@ -286,6 +286,31 @@ async fn a_delayed_time_tick_does_not_count_after_a_channel_returns_to_its_node(
     world.tick_until_asked(segment).await;
 }
 
+// Rules 4.2, 5.11
+#[tokio::test]
+async fn a_delayed_time_tick_does_not_count_after_a_channel_returns_from_another_node() {
+    let options = Options::new(1, 0).set("dataCoord.segmentFlushInterval", "10ms");
+    let world = World::new(options).await;
+    let (cluster, channel) = (&world.cluster, world.channel());
+    let segment = world.grow().await;
+    cluster.json(&["flush", "--collection", "docs"]).await;
+    world.tick_until_asked(segment).await;
+    let delayed = cluster.alloc_timestamps(1).await;
+
+    let other = FakeDataNode::start(cluster).await;
+    for (from, to) in [(world.node.id, other.id), (other.id, world.node.id)] {
+        let from = from.to_string();
+        cluster.json(&["nodes", "drain", &from]).await;
+        cluster.watched(&channel, Some(to)).await;
+        cluster.json(&["nodes", "undrain", &from]).await;
+    }
+    world.tick_at(delayed, segment, 42).await;
+    let why = world.why(segment).await;
+    is_waiting(&why[0], "flushed", &["4.2"]);
+    assert_eq!(measure(&why[0], "time_tick_ts").0, 0);
+    world.tick_until_asked(segment).await;
+}
+
 #[tokio::test]
 async fn a_flushed_segment_waits_for_deletes_and_a_dropped_one_for_its_time() {
     let setting = "dataCoord.compaction.levelzero.forceTrigger.deltalogMinNum";

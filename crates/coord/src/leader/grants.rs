@@ -30,7 +30,7 @@ pub struct ChannelGrants {
 struct OwnerProgress {
     epoch: i64,
     consumed: Ts,
-    /// Time ticks name no assignment. Those up to this one may be delayed ticks of the node's previous assignment.
+    /// Time ticks name no assignment. Those up to this one may be delayed ticks of an earlier assignment.
     stale_until: Ts,
 }
 
@@ -74,11 +74,12 @@ impl ChannelGrants {
     /// Records the time tick `ts`, which arrived from the owner of `channel` at the time `now`.
     pub fn note_consumed(&mut self, channel: &Channel, ts: Ts, now: Ts) {
         if self.owner.epoch != channel.assignment_epoch {
-            let has_returned = channel.last_node == channel.node();
+            // The state records only the last owner, so after the first assignment any owner may have had it before.
+            let is_reassigned = channel.assignment_epoch > 1;
             self.owner = OwnerProgress {
                 epoch: channel.assignment_epoch,
                 consumed: Ts::ZERO,
-                stale_until: if has_returned { now } else { Ts::ZERO },
+                stale_until: if is_reassigned { now } else { Ts::ZERO },
             };
         }
         if ts > self.owner.stale_until {

@@ -36,7 +36,7 @@ impl fmt::Display for NotFlushable {
         match *self {
             Self::NotSealed => f.write_str("it is not sealed"),
             Self::GrantsLive { tick, .. } if tick.is_zero() => f.write_str(
-                "writers may still add rows, and this leader has received no time tick for its channel",
+                "writers may still add rows, and this leader has received no current time tick from its channel's owner",
             ),
             Self::GrantsLive { last_expire, tick } => write!(
                 f,

@@ -93,7 +93,7 @@ fn reasons() -> Vec<(Box<dyn PlanReason>, &'static str)> {
                 last_expire: at(5000),
                 tick: Ts::ZERO,
             }),
-            "writers may still add rows, and this leader has received no time tick for its channel",
+            "writers may still add rows, and this leader has received no current time tick from its channel's owner",
         ),
         (
             Box::new(NotFlushable::Empty),

@@ -71,15 +71,20 @@ impl ChannelGrants {
         current.map_or(Ts::ZERO, |_| self.owner.consumed)
     }
 
-    /// Records the time tick `ts`, which arrived from the owner of `channel` at the time `now`.
-    pub fn note_consumed(&mut self, channel: &Channel, ts: Ts, now: Ts) {
+    /// Records the time tick `ts`, which arrived from the owner of `channel` at the time `now` of the clock that
+    /// stamps rows. `None`: that time is unknown.
+    pub fn note_consumed(&mut self, channel: &Channel, ts: Ts, now: Option<Ts>) {
         if self.owner.epoch != channel.assignment_epoch {
             // The state records only the last owner, so after the first assignment any owner may have had it before.
-            let is_reassigned = channel.assignment_epoch > 1;
+            let stale_until = match now {
+                _ if channel.assignment_epoch <= 1 => Ts::ZERO,
+                Some(now) => now,
+                None => return,
+            };
             self.owner = OwnerProgress {
                 epoch: channel.assignment_epoch,
                 consumed: Ts::ZERO,
-                stale_until: if is_reassigned { now } else { Ts::ZERO },
+                stale_until,
             };
         }
         if ts > self.owner.stale_until {

@@ -13,6 +13,7 @@ use super::{POSITIONS_MAX, at_most, source_of, taken_but};
 use crate::coordinator::Coordinator;
 use crate::error::Result;
 use crate::loops::is_due;
+use crate::milvus::Mode;
 
 impl Coordinator {
     /// Takes in time ticks of channels, with the row counts of their segments. They are volatile: the next tick makes
@@ -30,6 +31,10 @@ impl Coordinator {
         check_id_count(segments.sum())?;
         let scope = self.scope()?;
         let now = scope.clock.stamp();
+        let row_now = match self.settings().mode {
+            Mode::Milvus(_) => scope.root_clock.now(),
+            Mode::Standalone => Some(now),
+        };
         let policy = &self.settings().policy.plan;
         if let Some(node) = source_of(request.base.as_ref()) {
             scope.note_tick(node);
@@ -53,7 +58,7 @@ impl Coordinator {
             let grants = scope.grants.channel(&tick.channel_name);
             let mut grants = grants.lock().await;
             grants.tick(Ts(tick.timestamp), rows);
-            grants.note_consumed(&channel, Ts(tick.timestamp), now);
+            grants.note_consumed(&channel, Ts(tick.timestamp), row_now);
             // Most ticks make nothing due. Checking here, with the rows in the CPU's cache, lets the loop sleep.
             if is_due(
                 &self.state(),

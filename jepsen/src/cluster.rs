@@ -3,6 +3,7 @@
 //! Dropping a cluster kills its processes first, then unmounts their disks.
 
 mod ask;
+mod catch_up;
 mod equal;
 mod member;
 

@@ -27,7 +27,8 @@ const RATE_TIMEOUT: Duration = Duration::from_secs(20);
 pub const HOLD_MS: Range<u64> = 2000..5000;
 /// The same for short runs.
 pub const SHORT_HOLD_MS: Range<u64> = 1500..2500;
-/// How long it may take until every kind of operation works again at every replica.
+/// How long the replicas may go without progress while they catch up, and how long it may then take until every kind of
+/// operation works at each of them.
 const CALM_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Half of the shortest election timeout: if programs wait longer for a processor, elections fail.
@@ -101,7 +102,7 @@ impl Stage {
                 }
             }
         }
-        if let Err(error) = self.load.everywhere(&self.addresses, CALM_TIMEOUT).await {
+        if let Err(error) = self.recover().await {
             let what = format!("not calm after {names}: {error:#}");
             match self.stalled() {
                 Some(stalled) => void = Some(format!("{stalled}; {what}")),
@@ -152,6 +153,12 @@ impl Stage {
             void,
             trouble,
         })
+    }
+
+    async fn recover(&self) -> Result<()> {
+        let cluster = &self.rig.cluster;
+        cluster.wait_while_catching_up(CALM_TIMEOUT).await?;
+        self.load.everywhere(&self.addresses, CALM_TIMEOUT).await
     }
 
     /// Describes how the machine stalled since the last call, if that could explain an outage.

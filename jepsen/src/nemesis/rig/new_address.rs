@@ -57,6 +57,10 @@ impl Rig {
 
     /// Requires that every replica lists the client address which this one advertises now.
     async fn require_listed(&mut self, replica: usize) -> bool {
+        let caught_up = self.cluster.wait_while_catching_up(LIMIT).await;
+        if !self.require(caught_up) {
+            return false;
+        }
         let cluster = &self.cluster;
         let address = cluster.member(replica).client_address();
         let what = format!("every replica lists the client address {address}");

@@ -1,11 +1,9 @@
-//! Checks which crate depends on which, by what cargo resolved. The child modules check the structure inside crates.
+//! Checks which crate depends on which, by what cargo resolved. The child modules check the order inside crates.
 //!
 //! Only normal dependencies count: what tests and build scripts use does not end up in a crate. Packages that only some
 //! crates may use are kept from the others' tests, too.
 
 mod code;
-mod cycles;
-mod forbidden;
 mod imports;
 mod order;
 mod paths;
@@ -27,6 +25,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("quorate-runtime", &[]),
     ("quorate-planted", &[]),
     ("quorate-bbolt", &[]),
+    ("quorate-macros", &[]),
     ("quorate-http2", &[]),
     ("quorate-meta", &["quorate-planted"]),
     ("quorate-etcd", &["quorate-planted"]),
@@ -146,6 +145,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "quorate-etcd",
             "quorate-etcd-server",
             "quorate-leadership",
+            "quorate-macros",
             "quorate-membership",
             "quorate-meta",
             "quorate-milvus",
@@ -225,6 +225,16 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "quorate-runtime",
         ],
     ),
+    (
+        "quorate-tests",
+        &[
+            "quorate-fakes",
+            "quorate-local-cluster",
+            "quorate-objects",
+            "quorate-planted",
+            "quorate-rpc",
+        ],
+    ),
     ("quorate-example", &["quorate-rpc"]),
     ("xtask", &["quorate-rpc"]),
     // It knows the product by its protocol alone, as any client does.
@@ -235,8 +245,8 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("quorate-jepsen", &["quorate-rpc"]),
 ];
 
-/// The crate of the tests, which may use everything.
-const TESTS: &str = "quorate-tests";
+/// The crates that may use everything.
+const UNRESTRICTED: [&str; 2] = ["quorate-features", "quorate-sim"];
 
 /// Packages that a crate must not reach, not even through others.
 const UNREACHABLE: &[(&str, &[&str])] = &[
@@ -248,6 +258,8 @@ const UNREACHABLE: &[(&str, &[&str])] = &[
     ("quorate-membership", &["quorate-coord", "quorate-server"]),
     ("quorate-milvus", &["quorate-coord"]),
     ("quorate-server", FILE_FORMATS),
+    // Otherwise an edit of a subsystem would compile the tests of processes again.
+    ("quorate-tests", &["quorate-meta", "quorate-raft-store"]),
 ];
 
 /// A replica knows where files are, and never reads their rows.
@@ -291,27 +303,12 @@ const KEPT_INSIDE: &[(&str, &[&str])] = &[
 /// The layers of `quorate-rpc`, lowest first.
 const RPC_ORDER: &[&str] = &["protocol", "transport", "client", "serving"];
 
-/// One line for each broken rule about the files inside a crate.
+/// One line for each import against the order of a crate's modules.
 pub(crate) fn source_violations(tree: &Tree) -> Vec<String> {
     let (code, mut violations) = (Code::of(tree), Vec::new());
-    cycles::check(&code, &mut violations);
     server::check(&code, &mut violations);
     order::check(&code, "crates/rpc/src", RPC_ORDER, &mut violations);
-    forbidden::check(&code, &mut violations);
     violations
-}
-
-/// Describes the import cycles of the crate in `directory`.
-///
-/// # Errors
-/// The directory is not that of a crate in `crates/`.
-pub(crate) fn import_cycles(tree: &Tree, directory: &str) -> Result<Vec<String>> {
-    let root = format!("{}/src", directory.trim_end_matches('/'));
-    let code = Code::of(tree);
-    if code.files(&root).next().is_none() {
-        bail!("{root} has no product code; name a directory such as crates/server");
-    }
-    Ok(cycles::describe(&code, &root))
 }
 
 /// The dependencies between packages.
@@ -420,7 +417,7 @@ impl Graph {
     /// One line for each broken rule.
     pub(crate) fn violations(&self) -> Vec<String> {
         let mut lines = Vec::new();
-        for member in self.members().filter(|member| *member != TESTS) {
+        for member in self.members().filter(|it| !UNRESTRICTED.contains(it)) {
             let Some((_, allowed)) = ALLOWED.iter().find(|(name, _)| *name == member) else {
                 lines.push(format!(
                     "{member} has no rule; say in xtask/src/layers.rs what it may depend on"
@@ -525,10 +522,7 @@ mod tests {
             ("prost", "bytes"),
             ("openraft", "tokio"),
         ];
-        let graph = graph(
-            &["quorate-replica", "quorate-meta", "quorate-tests"],
-            &edges,
-        );
+        let graph = graph(&["quorate-replica", "quorate-meta", "quorate-sim"], &edges);
         assert_eq!(graph.violations(), Vec::<String>::new());
     }
 

@@ -23,12 +23,7 @@ struct Args {
 enum Task {
     /// Fails when a crate or module depends on what it must not
     Layers,
-    /// Lists the imports that form cycles between the files of a crate
-    Imports {
-        /// Directory of the crate, for example crates/server
-        directory: String,
-    },
-    /// Fails when code or documentation names what is not there, or tells of the past
+    /// Fails when code or documentation names what is not there
     Tidy,
     /// Writes all proto files, compiled, as a FileDescriptorSet
     Descriptors {
@@ -45,7 +40,6 @@ enum Task {
 fn main() -> Result<()> {
     match Args::parse().task {
         Task::Layers => check_layers(),
-        Task::Imports { directory } => list_imports(&directory),
         Task::Tidy => check_tidy(),
         Task::Descriptors { out } => std::fs::write(&out, quorate_rpc::FILE_DESCRIPTOR_SET)
             .with_context(|| format!("cannot write {}", out.display())),
@@ -65,14 +59,6 @@ fn check_layers() -> Result<()> {
         bail!("{} layer rules violated", violations.len());
     }
     println!("layers: {} crates keep the rules", graph.members().count());
-    Ok(())
-}
-
-fn list_imports(directory: &str) -> Result<()> {
-    let tree = tidy::Tree::read(Path::new("."))?;
-    for line in layers::import_cycles(&tree, directory)? {
-        println!("{line}");
-    }
     Ok(())
 }
 

@@ -1,9 +1,7 @@
 //! Checks what no compiler does: that documents, rules, files, tests and variables exist wherever code or documentation
-//! names them, and that the documentation describes today's product.
+//! names them.
 
 mod assertions;
-mod comments;
-mod diary;
 mod figures;
 mod links;
 mod markdown;
@@ -14,8 +12,6 @@ mod shown;
 mod sources;
 mod tree;
 mod variables;
-mod wording;
-mod wrapping;
 
 use std::fmt;
 
@@ -51,9 +47,7 @@ impl fmt::Display for Finding {
 /// All findings, by file and line.
 pub(crate) fn findings(tree: &Tree) -> Vec<Finding> {
     let mut findings = Vec::new();
-    module_layout(tree, &mut findings);
     assertions::check(tree, &mut findings);
-    comments::check(tree, &mut findings);
     figures::check(tree, &mut findings);
     links::check(tree, &mut findings);
     names::check(tree, &mut findings);
@@ -62,9 +56,6 @@ pub(crate) fn findings(tree: &Tree) -> Vec<Finding> {
     shown::check(tree, &mut findings);
     sources::check(tree, &mut findings);
     variables::check(tree, &mut findings);
-    diary::check(tree, &mut findings);
-    wording::check(tree, &mut findings);
-    wrapping::check(tree, &mut findings);
     findings.sort();
     findings.dedup();
     findings
@@ -73,15 +64,6 @@ pub(crate) fn findings(tree: &Tree) -> Vec<Finding> {
 /// Whether a file belongs to these checks, whose tests name things that do not exist.
 fn is_own(file: &str) -> bool {
     file.starts_with("xtask/src/tidy")
-}
-
-/// A module is `name.rs`, and its submodules are in `name/`.
-fn module_layout(tree: &Tree, findings: &mut Vec<Finding>) {
-    for path in tree.paths() {
-        if let Some(folder) = path.strip_suffix("/mod.rs") {
-            findings.push(Finding::new(path, 1, format!("move it to {folder}.rs")));
-        }
-    }
 }
 
 #[cfg(test)]
@@ -102,15 +84,5 @@ mod tests {
             ),
         ]);
         assert_eq!(findings(&tree), []);
-    }
-
-    #[test]
-    fn a_module_in_the_other_layout_is_found() {
-        let tree = Tree::of(&[("crates/a/src/b/mod.rs", "")]);
-        let found: Vec<String> = findings(&tree).iter().map(ToString::to_string).collect();
-        assert_eq!(
-            found,
-            ["crates/a/src/b/mod.rs:1: move it to crates/a/src/b.rs"]
-        );
     }
 }

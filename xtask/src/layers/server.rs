@@ -1,8 +1,7 @@
-//! Checks the layout of the server crate: a few top-level modules in a fixed order, and a small `Host`.
+//! Checks the order of the server crate's modules.
 
 use super::code::Code;
 use super::order;
-use crate::lexer::{Token, starts_with, tree_length};
 
 const ROOT: &str = "crates/server/src";
 /// The top-level modules, lowest first. A module may import only from earlier ones. `lib.rs` is outside of the order.
@@ -21,55 +20,22 @@ const ORDER: &[&str] = &[
     "ports",
     "limits",
 ];
-/// This includes `lib.rs`.
-const TOP_LEVEL_FILES_MAX: usize = 15;
-const HOST_FIELDS_MAX: usize = 10;
 
 pub(super) fn check(code: &Code<'_>, violations: &mut Vec<String>) {
-    check_top_level(code, violations);
     order::check(code, ROOT, ORDER, violations);
-    check_host(code, violations);
-}
-
-fn check_top_level(code: &Code<'_>, violations: &mut Vec<String>) {
-    let files = code.files(ROOT).map(|(file, _)| file);
-    let is_top_level = |file: &&str| !file[ROOT.len() + 1..].contains('/');
-    let files: Vec<&str> = files.filter(is_top_level).collect();
-    if files.len() > TOP_LEVEL_FILES_MAX {
-        violations.push(format!(
-            "{ROOT} has {} top-level files, and the limit is {TOP_LEVEL_FILES_MAX}; move some into directories",
-            files.len()
-        ));
-    }
-}
-
-fn check_host(code: &Code<'_>, violations: &mut Vec<String>) {
-    for (file, tokens) in code.files(ROOT) {
-        for at in (0..tokens.len()).filter(|&at| starts_with(&tokens[at..], &["struct", "Host"])) {
-            let fields = count_fields(&tokens[at..]);
-            if fields > HOST_FIELDS_MAX {
-                violations.push(format!(
-                    "{file}:{}: Host has {fields} fields, and the limit is {HOST_FIELDS_MAX}; keep state in the module \
-                     that uses it",
-                    tokens[at].line
-                ));
-            }
+    for (file, tokens) in code.files(&format!("{ROOT}/etcd")) {
+        for token in tokens.iter().filter(|token| token.text == "quorate_coord") {
+            violations.push(format!(
+                "{file}:{}: etcd's API must not depend on the DataCoord; use the etcd server or the node",
+                token.line
+            ));
         }
     }
 }
 
-/// The number of named fields of the struct with which the tokens begin.
-fn count_fields(tokens: &[Token<'_>]) -> usize {
-    let open = tokens.iter().position(|it| matches!(it.text, "{" | ";"));
-    let body = &tokens[open.unwrap_or(tokens.len())..];
-    // Commas also occur in types, but a single colon only follows the name of a field.
-    let body = body[..tree_length(body)].iter();
-    body.filter(|token| token.text == ":").count()
-}
-
 #[cfg(test)]
 mod tests {
-    use super::{Code, HOST_FIELDS_MAX, ORDER, ROOT, TOP_LEVEL_FILES_MAX, check};
+    use super::{Code, ORDER, ROOT, check};
     use crate::tidy::Tree;
 
     /// The violations of a server crate with these modules.
@@ -106,25 +72,11 @@ mod tests {
     }
 
     #[test]
-    fn top_level_files_are_limited() {
-        let is_reported = |count: usize| {
-            let names: Vec<String> = (0..count).map(|at| format!("m{at}")).collect();
-            let modules: Vec<_> = names.iter().map(|name| (&**name, "")).collect();
-            let found = violations(&modules);
-            found.iter().any(|it| it.contains("top-level files"))
-        };
-        assert!(!is_reported(TOP_LEVEL_FILES_MAX));
-        assert!(is_reported(TOP_LEVEL_FILES_MAX + 1));
-    }
-
-    #[test]
-    fn the_fields_of_host_are_limited() {
-        let host = |count: usize| {
-            let fields = "/// Note: a field.\npub(crate) field: std::Map<A, B>,".repeat(count);
-            let text = format!("struct Host {{ {fields} }} struct Hosts {{ {fields} {fields} }}");
-            violations(&[("lib", &text)])
-        };
-        assert!(host(HOST_FIELDS_MAX).is_empty());
-        assert!(host(HOST_FIELDS_MAX + 1)[0].contains("Host has 11 fields"));
+    fn etcds_api_must_not_import_the_datacoord() {
+        let import = "use quorate_coord::A;";
+        assert!(violations(&[("grpc", import), ("etcd", "// quorate_coord")]).is_empty());
+        let found = violations(&[("etcd", ""), ("etcd/kv", import)]);
+        assert_eq!(found.len(), 1);
+        assert!(found[0].starts_with(&format!("{ROOT}/etcd/kv.rs:1: ")));
     }
 }

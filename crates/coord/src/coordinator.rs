@@ -41,8 +41,13 @@ pub struct Runtimes {
     pub background: Handle,
 }
 
-/// One replica's DataCoord.
-pub struct Coordinator {
+quorate_runtime::opaque! {
+    /// One replica's DataCoord.
+    pub struct Coordinator(CoordinatorFields);
+}
+
+/// The fields of [`Coordinator`].
+pub struct CoordinatorFields {
     pub(crate) settings: watch::Sender<Arc<Settings>>,
     pub(crate) node: Arc<Node>,
     /// The etcd server, in which Milvus keeps its sessions and metadata.

@@ -10,7 +10,7 @@ use quorate_objects::store::Objects;
 
 use tokio::sync::{Semaphore, watch};
 
-use crate::coordinator::{BackupRetention, Coordinator, Runtimes};
+use crate::coordinator::{BackupRetention, Coordinator, CoordinatorFields, Runtimes};
 use crate::leader::Scope;
 use crate::loops;
 use crate::milvus::{MilvusNodes, RootCoord};
@@ -39,20 +39,22 @@ impl Coordinator {
         alarms: Arc<Alarms>,
         runtimes: Runtimes,
     ) -> Arc<Self> {
-        Arc::new_cyclic(|own| Self {
-            settings: watch::Sender::new(Arc::new(settings)),
-            node,
-            etcd,
-            retention,
-            data_nodes: Arc::new(MilvusNodes::new(clients.data_nodes, own.clone())),
-            root_coord: clients.root_coord,
-            objects: clients.objects,
-            alarms,
-            scope: ArcSwapOption::empty(),
-            long_answers: Semaphore::new(LONG_ANSWERS_MAX),
-            watches: Arc::new(Semaphore::new(WATCHES_MAX)),
-            imports: Arc::new(Semaphore::new(BULK_INSERTS_MAX)),
-            runtimes,
+        Arc::new_cyclic(|own| {
+            Self::from(CoordinatorFields {
+                settings: watch::Sender::new(Arc::new(settings)),
+                node,
+                etcd,
+                retention,
+                data_nodes: Arc::new(MilvusNodes::new(clients.data_nodes, own.clone())),
+                root_coord: clients.root_coord,
+                objects: clients.objects,
+                alarms,
+                scope: ArcSwapOption::empty(),
+                long_answers: Semaphore::new(LONG_ANSWERS_MAX),
+                watches: Arc::new(Semaphore::new(WATCHES_MAX)),
+                imports: Arc::new(Semaphore::new(BULK_INSERTS_MAX)),
+                runtimes,
+            })
         })
     }
 }

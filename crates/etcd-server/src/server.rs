@@ -34,8 +34,13 @@ pub const RANGES_MAX: usize = 16;
 /// How long a read waits for its turn: as long as Kubernetes waits for a response, and longer than Milvus does.
 const TURN_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Serves the requests of etcd's API, without their sockets.
-pub struct EtcdServer {
+quorate_runtime::opaque! {
+    /// Serves the requests of etcd's API, without their sockets.
+    pub struct EtcdServer(EtcdServerFields);
+}
+
+/// The fields of [`EtcdServer`].
+pub struct EtcdServerFields {
     pub(crate) node: Arc<Node>,
     settings: ArcSwap<EtcdSettings>,
     scope: ArcSwapOption<Scope>,
@@ -110,7 +115,7 @@ impl Subsystem for EtcdServer {
 impl EtcdServer {
     /// A server that accepts changes once it is among the subsystems of [`Node::start`].
     pub fn new(settings: EtcdSettings, node: Arc<Node>) -> Arc<Self> {
-        Arc::new(Self {
+        Arc::new(Self::from(EtcdServerFields {
             node,
             settings: ArcSwap::from_pointee(settings),
             scope: ArcSwapOption::empty(),
@@ -123,7 +128,7 @@ impl EtcdServer {
             logins: Logins::default(),
             usage: UsageCounts::default(),
             history_bytes_fitting: AtomicU64::new(u64::MAX),
-        })
+        }))
     }
 
     /// What the clients of this replica do.

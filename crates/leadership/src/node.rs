@@ -26,8 +26,13 @@ use crate::read_barriers::ReadBarriers;
 use crate::settings::LeadershipSettings;
 use crate::snapshots::SNAPSHOTS_MAX;
 
-/// One replica, as its subsystems see it.
-pub struct Node {
+quorate_runtime::opaque! {
+    /// One replica, as its subsystems see it.
+    pub struct Node(NodeFields);
+}
+
+/// The fields of [`Node`].
+pub struct NodeFields {
     settings: ArcSwap<LeadershipSettings>,
     consensus: Consensus,
     proposer: Proposer,
@@ -62,7 +67,7 @@ impl Node {
                 .is_none()
                 .then(|| state.wall_time(state.now()))
         };
-        Arc::new(Self {
+        Arc::new(Self::from(NodeFields {
             last_time_before_start,
             proposer: Proposer::start(
                 consensus.clone(),
@@ -82,7 +87,7 @@ impl Node {
             snapshots: Arc::new(Semaphore::new(SNAPSHOTS_MAX)),
             cancel,
             tasks: TaskTracker::new(),
-        })
+        }))
     }
 
     /// Begins an epoch in these subsystems whenever this replica becomes the leader, until [`stop`](Self::stop).

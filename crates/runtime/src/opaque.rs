@@ -18,6 +18,31 @@ impl<T: Send + Sync + 'static> Opaque<T> {
     }
 }
 
+/// Declares `struct Name(Opaque<Fields>)`, which dereferences to its fields and is built with `Fields { … }.into()`.
+///
+/// Use it for a type that many futures refer to. No field that is added later can then slow down their compilation.
+#[macro_export]
+macro_rules! opaque {
+    ($(#[$attribute:meta])* $visibility:vis struct $name:ident($fields:ty);) => {
+        $(#[$attribute])*
+        $visibility struct $name($crate::Opaque<$fields>);
+
+        impl ::std::ops::Deref for $name {
+            type Target = $fields;
+
+            fn deref(&self) -> &$fields {
+                &self.0
+            }
+        }
+
+        impl From<$fields> for $name {
+            fn from(fields: $fields) -> Self {
+                Self($crate::Opaque::new(fields))
+            }
+        }
+    };
+}
+
 impl<T> Clone for Opaque<T> {
     fn clone(&self) -> Self {
         Self(self.0.clone())

@@ -43,7 +43,7 @@ macro_rules! service {
         }
         $($handwritten:tt)*
     ) => {
-        #[tonic::async_trait]
+        #[quorate_macros::grpc_service]
         impl $service for Services {
             $(async fn $method(&self, request: Request<$request>) -> GrpcResult<$response> {
                 let replica = self.host.member()?;

@@ -48,8 +48,13 @@ pub(crate) use report::Condition;
 pub(crate) use space::defragment;
 pub(crate) use tasks::run;
 
-/// This process's measurements, and the locks that serialize its maintenance work.
-pub(crate) struct Monitor {
+quorate_runtime::opaque! {
+    /// This process's measurements, and the locks that serialize its maintenance work.
+    pub(crate) struct Monitor(MonitorFields);
+}
+
+/// The fields of [`Monitor`].
+pub(crate) struct MonitorFields {
     pub(crate) host: Arc<Host>,
     pub(crate) requests: Arc<RequestMetrics>,
     pub(crate) history: History,
@@ -63,7 +68,7 @@ pub(crate) struct Monitor {
 
 impl Monitor {
     pub(crate) fn new(host: Arc<Host>) -> Arc<Self> {
-        Arc::new(Self {
+        Arc::new(Self::from(MonitorFields {
             host,
             requests: Arc::default(),
             history: History::default(),
@@ -71,6 +76,6 @@ impl Monitor {
             milvus_examination: Arc::default(),
             reclaimed: Mutex::default(),
             verifying: Mutex::default(),
-        })
+        }))
     }
 }

@@ -92,8 +92,13 @@ fn latch(held: &AtomicBool, holds: impl FnOnce() -> bool) -> bool {
     held.load(Ordering::Acquire)
 }
 
-/// A member of a cluster.
-pub(super) struct Replica {
+quorate_runtime::opaque! {
+    /// A member of a cluster.
+    pub(super) struct Replica(ReplicaFields);
+}
+
+/// The fields of [`Replica`].
+pub(super) struct ReplicaFields {
     identity: DataDirIdentity,
     /// Whether the cluster had been formed when this replica started.
     was_formed: bool,
@@ -234,7 +239,7 @@ impl Replica {
         );
         let own_etcd_id = derived_ids.member(&subsystems.node.state(), identity.node_id);
         let started = Instant::now();
-        Ok(Self {
+        Ok(Self::from(ReplicaFields {
             joined: joined.into(),
             caught_up: false.into(),
             identity,
@@ -255,7 +260,7 @@ impl Replica {
             log_floor,
             health,
             links,
-        })
+        }))
     }
 
     /// Records a message from the leader, with the leader's commit index if the message has one.

@@ -131,7 +131,7 @@ async fn a_folder_whose_identity_is_wrong_is_not_touched() {
     let path = folder.join("identity.json");
     let good = std::fs::read(&path).unwrap();
     let mut newer: serde_json::Value = serde_json::from_slice(&good).unwrap();
-    let known = quorate_raft_store::FORMAT_VERSION;
+    let known = newer["format_version"].as_u64().unwrap();
     newer["format_version"] = json!(known + 1);
     // A newer release may write other fields there, too.
     newer["something_new"] = json!({});

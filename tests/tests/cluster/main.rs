@@ -35,7 +35,6 @@ mod forward;
 mod full_disk;
 mod greedy_callers;
 mod handoff;
-mod health;
 mod history;
 mod http;
 mod impossible;

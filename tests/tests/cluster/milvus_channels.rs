@@ -4,7 +4,6 @@ use std::time::{Duration, SystemTime};
 
 use prost_reflect::prost::Message;
 use quorate_fakes::{FakeServer, Memory};
-use quorate_meta::Ts;
 use quorate_rpc::proto::milvus::common::{MsgBase, SegmentStats, Status};
 use quorate_rpc::proto::milvus::data::data_coord_client::DataCoordClient;
 use quorate_rpc::proto::milvus::data::{
@@ -17,7 +16,7 @@ use quorate_rpc::proto::milvus::rootcoord::{AllocTimestampRequest, AllocTimestam
 use quorate_tests::ask;
 use quorate_tests::cluster::{Cluster, Options, until};
 
-use crate::milvus_mode::{COLLECTION, Milvus, alarm_named, channel_name, watch_key};
+use crate::milvus_mode::{COLLECTION, Milvus, alarm_named, channel_name, timestamp_at, watch_key};
 use crate::milvus_move::{PARTITION, SEGMENT, key_of, record, stored, taken_over};
 
 async fn report_tick(cluster: &Cluster, source_id: i64, tick: DataNodeTtMsg) {
@@ -118,7 +117,7 @@ async fn a_channel_without_time_ticks_raises_an_alarm_that_names_the_setting() {
 async fn a_reassigned_channel_is_flushed_when_the_clock_of_root_coord_is_behind() {
     let clock = || {
         let now = SystemTime::UNIX_EPOCH.elapsed().unwrap() - Duration::from_secs(3600);
-        Ts::from_ms(now.as_millis().try_into().unwrap()).0
+        timestamp_at(now)
     };
     let options = Options::new(1, 0).set("dataCoord.taskRetryBackoffMaxInterval", "100ms");
     let (cluster, milvus) = taken_over(options, &stored()).await;

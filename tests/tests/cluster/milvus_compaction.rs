@@ -4,7 +4,6 @@ use std::time::{Duration, SystemTime};
 
 use prost::Message;
 use quorate_fakes::{FakeServer, Memory};
-use quorate_meta::Ts;
 use quorate_rpc::proto::milvus::common::{CompactionState, MsgBase, SegmentState, Status};
 use quorate_rpc::proto::milvus::data::data_coord_client::DataCoordClient;
 use quorate_rpc::proto::milvus::data::{
@@ -16,7 +15,7 @@ use quorate_rpc::proto::milvus::msg::MsgPosition;
 use quorate_tests::ask;
 use quorate_tests::cluster::{Cluster, Options, until};
 
-use crate::milvus_mode::{COLLECTION, Milvus, channel_name, watch_key};
+use crate::milvus_mode::{COLLECTION, Milvus, channel_name, timestamp_at, watch_key};
 use crate::milvus_move::{
     PARTITION, SEGMENT, key_of, record, stored, stored_build, stored_copy, stored_index, taken_over,
 };
@@ -346,7 +345,7 @@ async fn a_compaction_is_repeated_if_the_data_node_kept_rows_that_had_just_expir
     let written = SystemTime::UNIX_EPOCH.elapsed().unwrap() - Duration::from_secs(61);
     node.with(|node| {
         node.rows = Some(10);
-        node.last_row = Ts::from_ms(written.as_millis().try_into().unwrap()).0;
+        node.last_row = timestamp_at(written);
     });
     broadcast(&cluster, TTL, "60").await;
     let plan = until("the data node has a second plan", async || {

@@ -183,6 +183,11 @@ impl Milvus {
     }
 }
 
+/// The timestamp of a time since 1970.
+pub(super) fn timestamp_at(time: std::time::Duration) -> u64 {
+    u64::try_from(time.as_millis()).unwrap() << 18
+}
+
 /// The channel of the collection that RootCoord announces.
 pub(super) fn channel_name() -> String {
     format!("by-dev-rootcoord-dml_0_{COLLECTION}v0")

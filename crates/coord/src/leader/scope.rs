@@ -29,8 +29,13 @@ use crate::milvus::RootClock;
 use crate::settings::LeaderPolicy;
 use crate::shared_answer::SharedAnswer;
 
-/// The DataCoord's state in one [`Epoch`], to which it dereferences.
-pub struct Scope {
+quorate_runtime::opaque! {
+    /// The DataCoord's state in one [`Epoch`], to which it dereferences.
+    pub struct Scope(ScopeFields);
+}
+
+/// The fields of [`Scope`].
+pub struct ScopeFields {
     pub(crate) epoch: Arc<Epoch>,
     /// Rows promised to writers.
     pub grants: Grants,
@@ -102,7 +107,7 @@ impl Scope {
         let leases = nodes
             .into_iter()
             .map(|id| (id, NodeLease::begin(&lease_clock)));
-        Self {
+        Self::from(ScopeFields {
             grants: Grants::default(),
             floor: epoch.began.plus_ms(expiration),
             root_clock: RootClock::default(),
@@ -130,7 +135,7 @@ impl Scope {
             node_lease: policy.node_lease,
             epoch,
             consensus,
-        }
+        })
     }
 
     /// Notifies the loops if the local state shows that a Milvus metadata migration has started or finished.
@@ -193,7 +198,7 @@ impl Scope {
     }
 }
 
-impl Deref for Scope {
+impl Deref for ScopeFields {
     type Target = Epoch;
 
     fn deref(&self) -> &Epoch {

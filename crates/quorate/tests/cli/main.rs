@@ -6,3 +6,4 @@ mod commands;
 mod contact;
 mod dev;
 mod files;
+mod health;

@@ -33,7 +33,7 @@ fn text(name: &[u8]) -> String {
 /// Implements the service. Each line of the list is a method that changes users or roles and returns only a header.
 macro_rules! auth_service {
     ($($method:ident($request:ident) -> $response:ident = |$etcd:ident, $message:pat_param| $change:expr;)*) => {
-        #[tonic::async_trait]
+        #[quorate_macros::grpc_service]
         impl Auth for EtcdServices {
             $(async fn $method(&self, request: Request<api::$request>) -> GrpcResult<api::$response> {
                 let ($etcd, $message) = (self.host.member()?.etcd(), request.into_inner());

@@ -75,7 +75,7 @@ impl EtcdServices {
     }
 }
 
-#[tonic::async_trait]
+#[quorate_macros::grpc_service]
 impl Cluster for EtcdServices {
     async fn member_add(
         &self,

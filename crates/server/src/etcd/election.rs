@@ -44,7 +44,7 @@ impl LockServices {
     }
 }
 
-#[tonic::async_trait]
+#[quorate_macros::grpc_service]
 impl Election for LockServices {
     async fn campaign(&self, request: Request<CampaignRequest>) -> GrpcResult<CampaignResponse> {
         self.services.check_keys(&request)?;

@@ -262,7 +262,7 @@ impl EtcdServices {
     }
 }
 
-#[tonic::async_trait]
+#[quorate_macros::grpc_service]
 impl Kv for EtcdServices {
     type RangeStreamStream = RangeChunks;
 
@@ -302,7 +302,7 @@ impl Kv for EtcdServices {
     }
 }
 
-#[tonic::async_trait]
+#[quorate_macros::grpc_service]
 impl Watch for EtcdServices {
     type WatchStream = WatchAnswers;
 
@@ -318,7 +318,7 @@ impl Watch for EtcdServices {
     }
 }
 
-#[tonic::async_trait]
+#[quorate_macros::grpc_service]
 impl Lease for EtcdServices {
     type LeaseKeepAliveStream = BoxStream<'static, Result<api::LeaseKeepAliveResponse, Status>>;
 

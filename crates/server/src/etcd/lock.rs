@@ -40,7 +40,7 @@ pub(super) fn without_code(error: Status) -> Status {
     }
 }
 
-#[tonic::async_trait]
+#[quorate_macros::grpc_service]
 impl Lock for LockServices {
     async fn lock(&self, request: Request<LockRequest>) -> GrpcResult<LockResponse> {
         self.services.check_keys(&request)?;

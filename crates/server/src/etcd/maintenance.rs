@@ -109,7 +109,7 @@ impl EtcdServices {
     }
 }
 
-#[tonic::async_trait]
+#[quorate_macros::grpc_service]
 impl Maintenance for EtcdServices {
     async fn alarm(&self, request: Request<api::AlarmRequest>) -> GrpcResult<api::AlarmResponse> {
         // Without a leader, this replica's own state is the best answer.

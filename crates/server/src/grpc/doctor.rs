@@ -7,7 +7,7 @@ use tonic::{Request, Response};
 use super::{GrpcResult, Services};
 use crate::monitor::doctor::{examine, examine_risks};
 
-#[tonic::async_trait]
+#[quorate_macros::grpc_service]
 impl Doctor for Services {
     async fn examine(
         &self,

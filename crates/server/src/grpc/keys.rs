@@ -21,7 +21,7 @@ fn respond<T>(result: EtcdResult<T>) -> GrpcResult<T> {
     })
 }
 
-#[tonic::async_trait]
+#[quorate_macros::grpc_service]
 impl Keys for Services {
     async fn get_usage(
         &self,

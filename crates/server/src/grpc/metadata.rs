@@ -85,7 +85,7 @@ service! {
     }
 }
 
-#[tonic::async_trait]
+#[quorate_macros::grpc_service]
 impl Handoff for Services {
     type WatchStream = HandoffStream;
 

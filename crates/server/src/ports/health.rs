@@ -114,7 +114,7 @@ fn check_service(request: &Request<HealthCheckRequest>) -> Result<(), Status> {
     }
 }
 
-#[tonic::async_trait]
+#[quorate_macros::grpc_service]
 impl Health for GrpcHealth {
     async fn check(
         &self,

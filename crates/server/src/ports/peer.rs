@@ -191,7 +191,7 @@ fn respond(body: Result<Bytes, RaftCallError>) -> Result<Response<PeerResponse>,
     Ok(Response::new(PeerResponse { body }))
 }
 
-#[tonic::async_trait]
+#[quorate_macros::grpc_service]
 impl Peer for PeerService {
     async fn call(&self, request: Request<PeerRequest>) -> Result<Response<PeerResponse>, Status> {
         let request = request.into_inner();

@@ -12,7 +12,6 @@ use quorate_rpc::channel::ChannelOptions;
 use quorate_rpc::forward::{CatchingUp, Confirmation, LeaderLocation, Leadership, Settled};
 use quorate_rpc::proto::quorate::peer::{JoinRequest, RestoreRecord};
 use quorate_rpc::status;
-use quorate_runtime::Opaque;
 use tokio::sync::{Mutex, SetOnce};
 use tokio::time::Instant;
 use tonic::Status;
@@ -28,13 +27,18 @@ use crate::process::threads::Handles;
 /// How long a process without a replica remembers that a cluster has addressed it.
 const CLAIM_LIFETIME: Duration = Duration::from_secs(15);
 
-/// This process: its identity, its settings and, once it belongs to a cluster, its replica.
-pub struct Host {
+quorate_runtime::opaque! {
+    /// This process: its identity, its settings and, once it belongs to a cluster, its replica.
+    pub struct Host(HostFields);
+}
+
+/// The fields of [`Host`].
+pub struct HostFields {
     /// The settings at startup.
     config: Config,
     settings: Arc<Running>,
     data_dir: DataDir,
-    security: Opaque<PortSecurity>,
+    security: PortSecurity,
     threads: Handles,
     files: FileBudget,
     replica: SetOnce<Arc<Replica>>,
@@ -90,11 +94,11 @@ impl Host {
             true => RestoreSlot::default(),
             false => RestoreSlot::load(&data_dir),
         };
-        Ok(Arc::new(Self {
+        Ok(Arc::new(Self::from(HostFields {
             config,
             settings,
             data_dir,
-            security: Opaque::new(security),
+            security,
             threads,
             files,
             replica: SetOnce::new(),
@@ -109,7 +113,7 @@ impl Host {
                 bootstrap_obstacle: "forming the initial cluster".to_owned().into(),
                 restore,
             },
-        }))
+        })))
     }
 
     /// Starts the replica, unless it runs already or the data directory belongs to no cluster yet.

@@ -304,7 +304,8 @@ impl Matrix {
         let join = JoinRequest {
             cluster_id: cluster_id.to_owned(),
             node_id: route.to,
-            feature_level: quorate_meta::feature::SUPPORTED,
+            // That of release 0.3.0, which every later release supports.
+            feature_level: 8,
         };
         peer::join(&address, join, &options, PATIENCE)
             .await

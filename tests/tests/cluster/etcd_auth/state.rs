@@ -1,7 +1,6 @@
 //! Users as replicated state: in snapshots and backups, and during an upgrade.
 
 use quorate_fakes::{FakeServer, Memory};
-use quorate_meta::feature::ETCD_AUTH;
 use quorate_rpc::proto::etcd as api;
 use quorate_rpc::proto::quorate::admin::admin_client::AdminClient;
 use quorate_rpc::proto::quorate::admin::{InitRequest, Replica, StatusRequest, StatusResponse};
@@ -12,6 +11,9 @@ use tokio::net::TcpListener;
 use super::{APP_PASSWORD, NO_USER, ROOT_PASSWORD, cli, log_in, options, protect, served, stdout};
 use crate::access::by;
 use crate::etcd_user::{User, is_denied, range_of, start, told};
+
+/// The feature level that introduced etcd's users.
+const ETCD_AUTH: u32 = 7;
 
 /// Asserts that a replica enforces the users of [`protect`], from the first request that it serves.
 async fn is_protected(cluster: &Cluster, replica: usize) {

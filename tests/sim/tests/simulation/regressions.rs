@@ -20,10 +20,10 @@ use quorate_replica::consensus::{Consensus, MembershipChange};
 use quorate_replica::testing;
 use quorate_rpc::proto::quorate::meta::{GetRequest, PutRequest};
 use quorate_server::Subsystems;
-use quorate_tests::sim::client::{Repeat, Session};
-use quorate_tests::sim::replica::{Cluster, Stop, member};
-use quorate_tests::sim::script;
-use quorate_tests::sim::world::Place;
+use quorate_sim::client::{Repeat, Session};
+use quorate_sim::replica::{Cluster, Stop, member};
+use quorate_sim::script;
+use quorate_sim::world::Place;
 
 const PATIENCE: Duration = Duration::from_secs(10);
 

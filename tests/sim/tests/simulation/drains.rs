@@ -5,8 +5,8 @@ use std::sync::atomic::Ordering;
 
 use quorate_leadership::Consistency::Linearizable;
 use quorate_rpc::proto::quorate::admin::{DrainNodeRequest, UndrainNodeRequest};
-use quorate_tests::sim::workload::create;
-use quorate_tests::sim::{script, upgrade};
+use quorate_sim::workload::create;
+use quorate_sim::{script, upgrade};
 
 use crate::orders::User;
 

@@ -77,6 +77,10 @@ use workload::{Client, Shared};
 use world::{Place, World};
 use writer::Writer;
 
+/// Half of a simulation's events allocate memory, so the allocator matters.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 /// Bugs planted by the simulation itself, to prove that it finds any.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Sabotage {

@@ -4,8 +4,8 @@
 use std::process::ExitCode;
 use std::time::Instant;
 
-use quorate_tests::sim::runner::run_all;
-use quorate_tests::sim::{Plan, Report, run};
+use quorate_sim::runner::run_all;
+use quorate_sim::{Plan, Report, run};
 
 const USAGE: &str = "\
 usage: quorate-sim [--seeds N] [--from SEED] [--jobs N] | --seed SEED [--quiet]

@@ -1,6 +1,6 @@
 //! Compares the rows that a reader sees with what was promised: stored rows are there once, deleted ones are not.
 
-use crate::sim::ledger::Promises;
+use crate::ledger::Promises;
 
 /// What one reader saw of one channel.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

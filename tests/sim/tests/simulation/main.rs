@@ -17,8 +17,8 @@ mod suspensions;
 
 use std::time::Duration;
 
-use quorate_tests::sim::runner::run_all;
-use quorate_tests::sim::{Plan, Report, Sabotage, run, run_copies, run_minority};
+use quorate_sim::runner::run_all;
+use quorate_sim::{Plan, Report, Sabotage, run, run_copies, run_minority};
 
 fn number(name: &str) -> Option<u64> {
     let text = std::env::var(name).ok()?;

@@ -15,13 +15,13 @@ use quorate_rpc::proto::milvus::index::{CreateIndexRequest, DescribeIndexRequest
 use quorate_rpc::proto::quorate::admin::{Channel, ListChannelsRequest, ListSegmentsRequest};
 use quorate_rpc::proto::quorate::collection::Collection;
 use quorate_server::Subsystems;
-use quorate_tests::sim::client::{Repeat, Session};
-use quorate_tests::sim::partitions::Partitions;
-use quorate_tests::sim::replica::Cluster;
-use quorate_tests::sim::workload::create;
-use quorate_tests::sim::world::Place;
-use quorate_tests::sim::writer::Writer;
-use quorate_tests::sim::{script, upgrade};
+use quorate_sim::client::{Repeat, Session};
+use quorate_sim::partitions::Partitions;
+use quorate_sim::replica::Cluster;
+use quorate_sim::workload::create;
+use quorate_sim::world::Place;
+use quorate_sim::writer::Writer;
+use quorate_sim::{script, upgrade};
 
 /// In simulated time: far above every limit of the settings.
 const PATIENCE: Duration = Duration::from_secs(900);

@@ -10,8 +10,8 @@ use quorate_meta::agreed_time::APART_MS;
 use quorate_rpc::proto::quorate::admin::{
     CountClockJumpRequest, ListAuditRequest, ListEventsRequest, TakeBackClockJumpRequest,
 };
-use quorate_tests::sim::replica::{Cluster, Running, Stop};
-use quorate_tests::sim::{script, upgrade};
+use quorate_sim::replica::{Cluster, Running, Stop};
+use quorate_sim::{script, upgrade};
 use tokio::time::{Instant, sleep};
 
 const STEPS: usize = 14;

@@ -6,8 +6,8 @@
 use std::process::{Command, ExitCode, Stdio};
 use std::time::Instant;
 
-use quorate_tests::sim::runner::first_failure;
-use quorate_tests::sim::{Plan, run_copies, run_liveness, run_minority};
+use quorate_sim::runner::first_failure;
+use quorate_sim::{Plan, run_copies, run_liveness, run_minority};
 
 /// The variable that chooses a bug.
 const CHOSEN: &str = "QUORATE_BUG";

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use quorate_etcd::api::{LeaseGrantRequest, LeaseRevokeRequest};
 use quorate_etcd_server::EtcdServer;
-use quorate_tests::sim::cancel::CancelPoint;
-use quorate_tests::sim::replica::Cluster;
-use quorate_tests::sim::{script, upgrade};
+use quorate_sim::cancel::CancelPoint;
+use quorate_sim::replica::Cluster;
+use quorate_sim::{script, upgrade};
 use tokio::time::sleep;
 
 const HOUR: i64 = 3600;

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use quorate_tests::sim::script;
-use quorate_tests::sim::workload::create;
-use quorate_tests::sim::world::Place;
+use quorate_sim::script;
+use quorate_sim::workload::create;
+use quorate_sim::world::Place;
 
 use crate::orders::User;
 

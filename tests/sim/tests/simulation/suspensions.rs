@@ -8,10 +8,10 @@ use quorate_raft_store::MemberId;
 use quorate_rpc::proto::quorate::admin::RunGcRequest;
 use quorate_rpc::proto::quorate::oracle::AllocTimestampRequest;
 use quorate_server::Subsystems;
-use quorate_tests::sim::client::{Repeat, Session};
-use quorate_tests::sim::replica::Cluster;
-use quorate_tests::sim::world::Place;
-use quorate_tests::sim::{script, upgrade};
+use quorate_sim::client::{Repeat, Session};
+use quorate_sim::replica::Cluster;
+use quorate_sim::world::Place;
+use quorate_sim::{script, upgrade};
 
 const PATIENCE: Duration = Duration::from_secs(10);
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::rows::{Channel, Holds, Segment, Snapshot, all_stored, snapshot};
 use super::view::{self, Seen};
-use crate::sim::ledger::{Deleted, Dropped, Offer, Promises, Saved};
+use crate::ledger::{Deleted, Dropped, Offer, Promises, Saved};
 
 fn saved(segment: i64, log_id: i64, last: bool) -> Saved {
     Saved {

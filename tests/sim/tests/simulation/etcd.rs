@@ -17,10 +17,10 @@ use quorate_jepsen::history::{Call, Event, Watching};
 use quorate_leadership::Consistency::Linearizable;
 use quorate_raft_store::MemberId;
 use quorate_server::Subsystems;
-use quorate_tests::sim::client::{Repeat, Session};
-use quorate_tests::sim::replica::{Cluster, Stop};
-use quorate_tests::sim::world::Place;
-use quorate_tests::sim::{script, upgrade};
+use quorate_sim::client::{Repeat, Session};
+use quorate_sim::replica::{Cluster, Stop};
+use quorate_sim::world::Place;
+use quorate_sim::{script, upgrade};
 use tokio::time::Instant;
 
 const PATIENCE: Duration = Duration::from_secs(10);

@@ -14,10 +14,10 @@ use quorate_rpc::proto::quorate::admin::{
 };
 use quorate_rpc::proto::quorate::collection::{AlterCollectionRequest, DescribeCollectionRequest};
 use quorate_rpc::proto::quorate::oracle::AllocTimestampRequest;
-use quorate_tests::sim::client::{Repeat, Session};
-use quorate_tests::sim::replica::{Cluster, Running, Stop};
-use quorate_tests::sim::world::Place;
-use quorate_tests::sim::{script, upgrade, workload};
+use quorate_sim::client::{Repeat, Session};
+use quorate_sim::replica::{Cluster, Running, Stop};
+use quorate_sim::world::Place;
+use quorate_sim::{script, upgrade, workload};
 
 const PATIENCE: Duration = Duration::from_secs(10);
 const DAY_MS: u64 = 86_400_000;

@@ -16,9 +16,9 @@ use quorate_rpc::proto::quorate::node::{GetCoverageRequest, GetCoverageResponse}
 use quorate_rpc::proto::quorate::row::RowRange;
 use quorate_rpc::status::Code;
 use quorate_server::Subsystems;
-use quorate_tests::sim::replica::Cluster;
-use quorate_tests::sim::workload::create;
-use quorate_tests::sim::{script, upgrade};
+use quorate_sim::replica::Cluster;
+use quorate_sim::workload::create;
+use quorate_sim::{script, upgrade};
 
 use crate::orders::User;
 

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::sim::ledger::{Promises, Saved};
+use crate::ledger::{Promises, Saved};
 
 /// A segment as a linearizable read shows it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

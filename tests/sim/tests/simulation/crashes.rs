@@ -5,9 +5,9 @@
 
 use std::time::Duration;
 
-use quorate_tests::sim::Plan;
-use quorate_tests::sim::runner::run_all;
-use quorate_tests::sim::trap::{COMMANDS, Point, Trap, Victim};
+use quorate_sim::Plan;
+use quorate_sim::runner::run_all;
+use quorate_sim::trap::{COMMANDS, Point, Trap, Victim};
 
 /// Calls to data nodes.
 const CALLS: &[&str] = &[

@@ -9,7 +9,7 @@ use quorate_meta::model::{JobStage, SegmentState};
 use quorate_meta::{SegmentId, State};
 use quorate_server::Subsystems;
 
-use crate::sim::replica::Cluster;
+use crate::replica::Cluster;
 
 /// How far clocks may differ without being noticed.
 const CLOCKS_APART: Duration = Duration::from_millis(5500);
@@ -42,7 +42,7 @@ fn understand(path: &str) -> Option<Name> {
 }
 
 /// What is wrong with the deletion of an object that was last written `age` ago.
-pub(in crate::sim) fn judge(cluster: &Cluster, path: &str, age: Duration) -> Vec<String> {
+pub(crate) fn judge(cluster: &Cluster, path: &str, age: Duration) -> Vec<String> {
     let newest = cluster
         .all_running()
         .into_iter()

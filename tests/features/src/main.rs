@@ -1,0 +1,3 @@
+//! Does nothing: `Cargo.toml` says what this package is for.
+
+fn main() {}

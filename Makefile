@@ -1,4 +1,5 @@
-# Quorate's tasks for people. `make help` lists them; the logic is in scripts/ and xtask.
+# Quorate's tasks for people. `make help` lists the common ones, and tests/README.md the others.
+# The logic is in scripts/ and xtask.
 #
 # Every cargo call builds with the features of the whole workspace, so that each dependency is compiled once for a
 # profile.
@@ -44,6 +45,8 @@ MINUTES ?= 3
 DURATION ?= 10m
 # The default rate would overload the development build on a small machine.
 SCENARIO_OPTIONS := --out $(TARGET)/jepsen $(if $(filter dev,$(PROFILE)),--rate 160)
+# $(call pytest,SUITE) runs a suite of the Python tests.
+pytest = scripts/pytest.sh $1 $(TARGET) $(QUORATE) $(if $(ONLY),--only='$(ONLY)') $(OPTIONS)
 # Where `make bench-cost` keeps the figures of each commit.
 FIGURES ?= $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/quorate/cost.json
 
@@ -53,6 +56,7 @@ FIGURES ?= $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/quorate/cost.json
 help:
 	@echo "make TARGET, where TARGET is one of"
 	@sed -n -e 's/^##@ /\n/p' -e 's/^\([a-z0-9-]*\):.*## \(.*\)/  \1\t\2/p' $(MAKEFILE_LIST) | expand -t 22
+	@echo; echo "tests/README.md lists the other targets."
 
 ##@ Try it
 
@@ -62,7 +66,7 @@ demo: program ## follow rows through their whole life while the leader and a dat
 up: program ## run three replicas and two data nodes locally, until Ctrl-C
 	@$(QUORATE) dev --restart --data-dir $(DATA)
 
-examples-test: programs ## run the example clients through a leader kill, and check that the Rust one needs no server code
+examples-test: programs
 	crates=$$(cargo tree --package quorate-example --edges normal) && \
 		! echo "$$crates" | grep -E 'rocksdb|quorate-http2|serde_json'
 	@scripts/examples-test.sh $(BIN)
@@ -94,7 +98,7 @@ build-setup:
 quorate: build-setup ## compile only target/release/quorate, optimized
 	scripts/release.sh --bin quorate
 
-replica: build-setup ## compile quorate without the reference data node, ingest, search and demo
+replica: build-setup
 	scripts/release.sh --replica-only
 
 build: build-setup ## compile everything, optimized, into target/release
@@ -124,7 +128,7 @@ programs: build-setup
 dist: optimized ## build the files of a release in dist/: Debian package, tar files, chart, licenses and checksums; PGO=0 is faster to build
 	@scripts/dist.sh $(OPTIMIZED)/quorate dist
 
-descriptors: programs ## write the protocol's descriptor set to OUT=file
+descriptors: programs
 	@test -n "$(OUT)" || { echo "error: say where to: make descriptors OUT=file" >&2; exit 2; }
 	@$(XTASK) descriptors "$(OUT)"
 
@@ -133,20 +137,26 @@ docs: build-setup ## build the API documentation, with every warning as an error
 
 ##@ Test and lint
 
-test: setup programs lint-rust ## before every commit: formatting, lints, checks of the repository, and all tests but the slow ones
+# Variables of these names in the environment must not narrow the run.
+given = $(if $(filter command line,$(origin $1)),$($1))
+
+test: setup $(if $(call given,ONLY),,programs lint-rust) ## run formatting, lints, checks of the repository and all but the slow tests; ONLY=NAME runs one test; SINCE=HEAD the tests that your changes can affect
+ifneq ($(call given,ONLY),)
+	@scripts/test.sh named '$(ONLY)'
+else
 	$(XTASK) layers
 	$(XTASK) tidy
 	scripts/check-wire.sh $(XTASK)
-	cargo test --workspace --doc
-	scripts/test.sh quick
+	scripts/test.sh quick $(call given,SINCE)
+endif
 
 test-slow: setup programs ## the tests that make test leaves out: long simulations and load
 	scripts/test.sh slow
 
-test-consensus: setup programs ## of the slow tests, the scripted consensus regressions and the check that a seed repeats exactly
+test-consensus: setup programs
 	scripts/test.sh consensus
 
-test-store: setup ## test only the store: openraft's suite, models, crashes, corruption, its example and documentation
+test-store: setup
 	@scripts/test-store.sh
 
 # A test that cannot run fails these targets instead of being skipped.
@@ -163,7 +173,7 @@ EXTRA_STEPS := lint-replica docs etcd-replay etcdctl-test datacoord-replay test-
 test-ci: ## after make test, the rest of CI: script linters, and short runs of the simulation, Jepsen, real Milvus and the comparison with etcd; as root
 	@scripts/steps.sh $(COMMON_STEPS) test-consensus
 
-test-nightly: ## what CI leaves out for time: API documentation, replays, the slow tests, the soak, disk faults, and seeds that start at FROM=1; as root
+test-nightly:
 	@scripts/steps.sh $(EXTRA_STEPS) "sim SEEDS=50 FROM=$(FROM)" "etcd-diff SEEDS=50 FROM=$(FROM)" "etcd-diff SEEDS=50 FROM=$(FROM) RELEASE=3.7" "milvus-test ONLY=model SEED=$(FROM)"
 
 test-all: ## the release gate: CI, the slow tests, and on the optimized build real Milvus, Kubernetes, Prometheus, a browser and the package; as root
@@ -178,7 +188,7 @@ fmt: ## format the code
 
 lint: lint-rust lint-scripts ## check formatting, and run clippy and the linters of scripts with every warning as an error
 
-lint-scripts: ## run the linters of scripts and workflows; needs micromamba
+lint-scripts:
 	scripts/lint-scripts.sh
 
 lint-rust: setup
@@ -187,18 +197,18 @@ lint-rust: setup
 	@! make -n help 2>&1 | grep "overriding recipe"
 	cargo clippy --workspace --all-targets -- -D warnings
 
-lint-fuzz: setup ## run clippy on the fuzz targets
+lint-fuzz: setup
 	RUSTFLAGS="--cfg fuzzing" cargo clippy --locked --manifest-path tests/fuzz/Cargo.toml --target-dir $(TARGET)/fuzz/lint -- -D warnings
 
 # quorate-lab would enable the feature again.
-lint-replica: setup ## run clippy on the replica-only build, and on the client without the feature serving
+lint-replica: setup
 	cargo clippy --workspace --exclude quorate-lab --no-default-features -- -D warnings
 	cargo clippy --package quorate-example -- -D warnings
 
-deny: ## check the dependencies for security advisories, licenses and sources; OFFLINE=1 leaves out the advisories
+deny:
 	@scripts/deny.sh $(if $(OFFLINE),bans licenses sources)
 
-check-wire: programs ## compare the proto files with Milvus's releases
+check-wire: programs
 	@scripts/check-wire.sh $(XTASK)
 
 ##@ Faults
@@ -216,116 +226,114 @@ test-faults: faults-setup programs ## break the disks of real replicas: power lo
 faults-setup:
 	@scripts/test-faults.sh --setup
 
-jepsen-smoke: jepsen-setup programs ## run Jepsen with every fault once, in a few minutes
+jepsen-smoke: jepsen-setup programs
 	@scripts/jepsen.sh $(TARGET) $(BIN) --duration 0 --together $(if $(EXCEPT),--except $(EXCEPT)) $(if $(SEED),--seed $(SEED)) $(if $(NEMESES),--nemeses $(NEMESES))
 
 jepsen-compare: jepsen-setup faults-setup build ## inject the same faults into Quorate and etcd, alternately, and compare write downtime; as root: ROUNDS=10 ONLY=kill,pause GAPS=1
 	@scripts/jepsen-compare.sh $(TARGET) compare $(if $(ROUNDS),--rounds $(ROUNDS)) $(if $(SEED),--seed $(SEED)) $(if $(ONLY),--only $(ONLY)) $(if $(GAPS),--gaps)
 
-jepsen-calm: jepsen-setup faults-setup build ## check that full load causes no election, and noisy neighbors no more than in etcd; as root, on an idle machine: DURATION=10m ONLY=neighbors
+jepsen-calm: jepsen-setup faults-setup build
 	@scripts/jepsen-compare.sh $(TARGET) calm --duration $(DURATION) $(if $(ONLY),--only $(ONLY))
 
-jepsen-stalled: jepsen-setup faults-setup build ## stall the disks of Quorate and of etcd for 40 s, and count the leases that are lost; as root
+jepsen-stalled: jepsen-setup faults-setup build
 	@scripts/jepsen-compare.sh $(TARGET) stalled
 
-jepsen-distance: jepsen-setup faults-setup build ## compare latency, throughput and elections with etcd, with members far apart; as root, on an idle machine: DURATION=10m ROUND_TRIPS=30,100,200 ONLY=quorate TOGETHER=1
+jepsen-distance: jepsen-setup faults-setup build
 	@scripts/jepsen-compare.sh $(TARGET) distance --duration $(DURATION) $(if $(ROUND_TRIPS),--round-trips $(ROUND_TRIPS)) $(if $(ONLY),--only $(ONLY)) $(if $(TOGETHER),--together)
 
 jepsen-setup:
 	@scripts/jepsen.sh --setup
 
-jepsen-selftest: build-setup ## plant bugs in the coordinator, one at a time; the simulation or a scenario must find each
-	$(BUILD) --features quorate-tests/planted-bugs --bin quorate-selftest --bin quorate --bin quorate-jepsen
+jepsen-selftest: build-setup
+	$(BUILD) --features quorate-sim/planted-bugs --bin quorate-selftest --bin quorate --bin quorate-jepsen
 	@$(BIN)/quorate-selftest $(BUGS)
 	@for bug in $(if $(BUGS),,lost-put early-reads); do \
 		QUORATE_BUG=$$bug $(BIN)/quorate-jepsen scenario jepsen/scenarios/kill-leader.yaml $(SCENARIO_OPTIONS) | \
 			grep -m1 '^VIOLATION.*is gone' || { echo "error: the scenario missed $$bug" >&2; exit 1; }; \
 	done
 
-demo-selftest: program ## check that the demo detects wrong rows, lost objects and orphans
+demo-selftest: program
 	@$(QUORATE) demo --selftest
 
-fuzz: ## fuzz the HTTP/2 server and the bbolt reader, each target for MINUTES=20 of CPU time: ONLY="frames hpack connection bbolt"
+fuzz:
 	@scripts/fuzz.sh $(TARGET) $(MINUTES) $(ONLY)
 fuzz: MINUTES = 20
 
-##@ Compatibility with etcd, Milvus and Kubernetes
+##@ Compatibility and deployments
 
 etcd-diff: programs ## send the same random requests to etcd and to three replicas, and compare every response: SEEDS=200 FROM=1 RELEASE=3.7 ETCD=…/etcd
 	@etcd=$(or $(ETCD),$$(scripts/etcd.sh $(TARGET) etcd $(RELEASE))) && $(BIN)/quorate-jepsen etcd-diff --etcd "$$etcd" --seeds $(SEEDS) --from $(FROM)
 
-etcd-selftest: build-setup ## plant a bug in the etcd API's responses; etcd-diff must find it
+etcd-selftest: build-setup
 	$(BUILD) --features quorate-tests/planted-bugs --bin quorate --bin quorate-jepsen
 	@etcd=$$(scripts/etcd.sh $(TARGET)) && $(BIN)/quorate-jepsen etcd-diff --etcd "$$etcd" --seeds $(SEEDS) --bug etcd-version-restarts
 
-etcd-replay: programs ## replay Milvus's recorded etcd requests against new replicas, and compare every response and event
-	@scripts/etcd-replay.sh $(QUORATE) $(XTASK)
+etcd-replay: programs
+	@$(call pytest,etcd-replay)
 
-etcdctl-test: program ## run etcdctl against three replicas and three etcd members, and compare the output
+etcdctl-test: program
 	@scripts/etcdctl-test.sh $(TARGET) $(QUORATE)
 
-etcd-e2e-test: program ## run etcd 3.5's own end-to-end tests with Quorate as their server; needs Go: ONLY=REGEX
+etcd-e2e-test: program
 	@scripts/etcd-e2e-test.sh $(TARGET) $(QUORATE) $(if $(ONLY),'$(ONLY)')
 
-etcd-clients-test: program ## test etcd clients whose :authority is not a host name: ONLY=grpc,coredns
-	@scripts/etcd-clients-test.sh $(TARGET) $(QUORATE) $(if $(ONLY),--only $(ONLY))
+etcd-clients-test: program
+	@$(call pytest,etcd-clients)
 
-etcd-command-test: program ## start replicas from etcd's flags, change members, and swap a real etcd for Quorate and back: ONLY="swap membership"
-	@scripts/etcd-command-test.sh $(TARGET) $(QUORATE) $(ONLY)
+etcd-command-test: program
+	@$(call pytest,etcd-command)
 
-http2-test: build-setup ## run a conformance suite against the HTTP/2 server
+http2-test: build-setup
 	cargo build --workspace --example sink
 	@scripts/http2-test.sh $(TARGET)/debug/examples/sink
 
-datacoord-replay: programs ## replay recorded DataCoord requests against new replicas, and compare every response
-	@scripts/datacoord-replay.sh $(QUORATE) $(XTASK)
+datacoord-replay: programs
+	@$(call pytest,datacoord-replay)
 
 milvus-test: program ## run unmodified Milvus with three replicas as its etcd, then also as its DataCoord, with leader faults for MINUTES=5 in each part; 0 means no faults; a host is lost for SILENCE=90 seconds; ONLY=cluster,cluster-faults SEED=…
-	@scripts/milvus-test.sh $(TARGET) $(QUORATE) --minutes $(MINUTES) $(if $(SILENCE),--silence $(SILENCE)) $(if $(SEED),--seed $(SEED)) $(if $(ONLY),--only $(ONLY))
+	@$(call pytest,milvus) --minutes=$(MINUTES) $(if $(SILENCE),--silence=$(SILENCE)) $(if $(SEED),--seed=$(SEED))
 milvus-test: MINUTES = 5
 
 kubernetes-test: program ## run a Kubernetes control plane on three replicas and another on etcd, and inject faults into both ROUNDS=5 times; ONLY=steps,kubeadm RELEASE=1.34.3
-	@scripts/kubernetes-test.sh $(TARGET) $(QUORATE) $(if $(ROUNDS),--rounds $(ROUNDS)) $(if $(ONLY),--only $(ONLY))
+	@$(call pytest,kubernetes) $(if $(ROUNDS),--rounds=$(ROUNDS))
 
-kubeadm-join-test: program ## swap kubeadm's local etcd for Quorate, and add two members with the real kubeadm; as root
-	@scripts/kubeadm-join-test.sh $(TARGET) $(QUORATE)
+kubeadm-join-test: program
+	@$(call pytest,kubeadm-join)
 
-##@ Deployments
-
-cluster-test: program ## test what cluster/ ships: units, TLS, rolling restart, replacing a node
+cluster-test: program
 	@scripts/cluster-test.sh $(QUORATE)
 
 deployments-test: program ## run the compose files and the chart of cluster/ in network namespaces: with real Milvus and MinIO, scaled, and with lost volumes; as root: IPV6=1 ONLY=… OTHER=…/earlier/quorate
-	@scripts/deployments-test.sh $(TARGET) $(QUORATE) $(if $(ONLY),--only $(ONLY)) $(if $(OTHER),--other $(OTHER)) $(if $(IPV6),--ipv6)
+	@$(call pytest,deployments) $(if $(OTHER),--other=$(OTHER)) $(if $(IPV6),--ipv6)
 
-azure-test: program ## run the demo, a backup and a restore to a point in time on Azurite, Azure's emulator
+azure-test: program
 	@scripts/azure-test.sh $(QUORATE)
 
-arm64-test: build-setup ## cross-compile for arm64, and run three replicas under qemu-user
+arm64-test: build-setup
 	@scripts/arm64-test.sh $(TARGET)
 
-dist-test: dist ## install the package in a minimal Debian root directory, and run the demo there; as root
+dist-test: dist
 	@scripts/dist-test.sh dist
 
-alerts-test: programs ## with a real Prometheus, test the alerts and the dashboard in cluster/, and that faults fire etcd's usual alerts
+alerts-test: programs
 	@scripts/alerts-test.sh $(TARGET) $(QUORATE)
-	@scripts/etcd-alerts-test.sh $(TARGET) $(QUORATE)
+	@$(call pytest,alerts)
 
-browser-test: program ## use the console in a real browser while the leader is killed, and check that cross-origin pages cannot change anything; PICTURES=1 saves screenshots in docs/console
-	@PICTURES=$(PICTURES) scripts/browser-test.sh $(QUORATE) $(TARGET)
+browser-test: program
+	@$(call pytest,browser) $(if $(PICTURES),--pictures=docs/console)
 
 ##@ Benchmarks
 
 bench-api: lab ## measure throughput and latency against three replicas
 	@$(LAB) bench api
 
-bench-backup: lab ## measure what continuous backup, its encryption and its verification cost, its replay, and check --objects
+bench-backup: lab
 	@$(LAB) bench backup
 
-bench-capacity: lab ## measure daily work with 10,000 channels and 1,000 data nodes: OPTIONS="--channels 1000 --nodes 100"
+bench-capacity: lab
 	@$(LAB) bench capacity $(OPTIONS)
 
-bench-compaction: lab ## measure a merge against reading and writing the same files
+bench-compaction: lab
 	@$(LAB) bench compaction
 
 bench-cost: lab ## compare the CPU time of a put, a get, an AssignSegmentID and an event with the previous commit's: FIGURES=FILE
@@ -334,17 +342,17 @@ bench-cost: lab ## compare the CPU time of a put, a get, an AssignSegmentID and 
 bench-milvus: lab ## measure how long Milvus with 200,000 segments waits for its DataCoord when replicas are killed: SEGMENTS=10000
 	@$(LAB) bench milvus $(if $(SEGMENTS),--segments $(SEGMENTS))
 
-bench-scale: lab ## fill three replicas with a million segments, and measure memory, restart and snapshot: SEGMENTS=10000,100000
+bench-scale: lab
 	@$(LAB) bench scale $(if $(SEGMENTS),--segments $(SEGMENTS))
 
 bench-etcd: lab ## benchmark the etcd API over mTLS, alternating with etcd 3.7, which needs Go (or RELEASE=3.5, ETCD=…/etcd); KEYS=1000000 measures memory, restart and snapshot with that many keys; AUTH=1 the cost of authentication; DELETIONS=1 latency during a large deletion; CHURN=40 memory over that many minutes; SEGMENTS=800000 Milvus's startup listing, and the doctor
 	@etcd=$(or $(ETCD),$$(scripts/etcd.sh $(TARGET) etcd $(or $(RELEASE),3.7))) && $(LAB) bench etcd --etcd "$$etcd" $(if $(KEYS),--keys $(KEYS)) $(if $(AUTH),--auth) $(if $(DELETIONS),--deletions) $(if $(CHURN),--churn $(CHURN)) $(if $(SEGMENTS),--segments $(SEGMENTS))
 
-bench-large: lab ## fill three replicas with 10 GB, and measure updates, listings, restart, replacement, snapshot and restore: OPTIONS="--gigabytes 32 --replicas 1"
+bench-large: lab
 	@$(LAB) bench large $(OPTIONS)
 
-bench-sidecar: lab ## measure the sidecar's latency and memory, and count its resets under load: OPTIONS="--seconds 600 --round-trip 200"
+bench-sidecar: lab
 	@$(LAB) bench sidecar $(OPTIONS)
 
-bench-store: lab ## compare the Raft log's write performance with raw fsync on this disk
+bench-store: lab
 	@$(LAB) bench store

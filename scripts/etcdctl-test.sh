@@ -242,7 +242,7 @@ members() {
     ctl defrag | alike | sort
 }
 
-# Only requests that change no member: tests/etcd-command has the others.
+# Only requests that change no member: tests/etcd_command has the others.
 member_errors() {
     local listed url ETCDCTL_ENDPOINTS=${ETCDCTL_ENDPOINTS%%,*}
     export ETCDCTL_ENDPOINTS

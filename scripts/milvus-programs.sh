@@ -11,7 +11,7 @@ milvus_programs() {
     need python3-venv python3 -c 'import ensurepip'
     install_missing Milvus
 
-    key=$({ python3 -VV; echo "$MILVUS_RELEASE"; cat tests/milvus/requirements.txt; } | sha256sum | cut -c 1-16)
+    key=$({ python3 -VV; echo "$MILVUS_RELEASE"; cat tests/requirements.txt tests/milvus/requirements.txt; } | sha256sum | cut -c 1-16)
     milvus_cache=${XDG_CACHE_HOME:-$HOME/.cache}/quorate/milvus/$key
     MILVUS_PYTHON=$milvus_cache/python/bin/python
     MILVUS_PROGRAMS=$milvus_cache/programs
@@ -23,7 +23,8 @@ fetch_milvus() {
     printf 'fetching Milvus %s (a minute, once)\n' "$MILVUS_RELEASE"
     rm -rf "$milvus_cache/python" "$milvus_cache/new"
     python3 -m venv "$milvus_cache/python"
-    { "${install[@]}" --only-binary :all: -r tests/milvus/requirements.txt && "${install[@]}" --no-deps "milvus==$MILVUS_RELEASE" "pymilvus==$MILVUS_RELEASE"; } ||
+    { "${install[@]}" --only-binary :all: -r tests/requirements.txt -r tests/milvus/requirements.txt &&
+        "${install[@]}" --no-deps "milvus==$MILVUS_RELEASE" "pymilvus==$MILVUS_RELEASE"; } ||
         fail "could not fetch Milvus from PyPI; see the errors above, and try again when PyPI can be reached"
     "$MILVUS_PYTHON" -c 'import sys, milvus; milvus._initialize_data_files(sys.argv[1])' "$milvus_cache/new"
     # The directory appears only when it is complete.

@@ -31,8 +31,8 @@ run() {
     export TMPDIR=$directory
     milvus_programs
     # Milvus and the replicas would read the user's ETCD_*, QUORATE_* and proxy variables.
-    exec setpriv --pdeathsig KILL env -i PATH="$PATH" TMPDIR="$TMPDIR" PYTHONPATH=tests/stores AWS_EC2_METADATA_DISABLED=true \
-        "$MILVUS_PYTHON" -B tests/milvus/demo.py --quorate "$quorate" --programs "$MILVUS_PROGRAMS" --directory "$directory" "$@"
+    exec setpriv --pdeathsig KILL env -i PATH="$PATH" TMPDIR="$TMPDIR" AWS_EC2_METADATA_DISABLED=true \
+        "$MILVUS_PYTHON" -B -m tests.milvus.demo --quorate "$quorate" --programs "$MILVUS_PROGRAMS" --directory "$directory" "$@"
 }
 
 # stop STATUS: kills everything that run() started, and exits. After a failure, the logs are kept.

@@ -49,4 +49,5 @@ install_missing() {
     # shellcheck disable=SC2086
     { apt-get update -q && apt-get install -q -y --no-install-recommends $missing; } ||
         fail "apt-get could not install:$missing; install them by hand and try again"
+    missing=""
 }

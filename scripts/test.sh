@@ -1,6 +1,10 @@
 #!/bin/sh
-# Runs the tests of the workspace: test.sh quick|slow|consensus. Every test is either quick or slow; consensus is the
-# part of slow that CI runs.
+# Runs the tests of the workspace. Every test is either quick or slow.
+#
+#   test.sh quick [REVISION]   all quick tests, or those that the changes since a commit can affect
+#   test.sh slow
+#   test.sh consensus          the part of slow that CI runs
+#   test.sh named NAME         the tests whose names contain NAME; it builds only what they need
 set -eu
 cd "$(dirname "$0")/.."
 
@@ -13,11 +17,27 @@ cd "$(dirname "$0")/.."
 slow='(binary(simulation) and not test(/^(event_times|dead_nodes)::|after_a_weekend/))
     or test(/^malformed_requests::/) or test(a_third_data_node_gets_a_hundred)
     or test(every_variant_of_every_mistake)'
-case ${1:-} in
-quick) filter="not ($slow)" ;;
-slow) filter=$slow ;;
-consensus) filter='binary(simulation) and test(/^regressions::|^the_same_seed_gives_the_same_trace$/)' ;;
-*) fail "usage: test.sh quick|slow|consensus" ;;
+# .config/nextest.toml says how many of these slots a test takes.
+export NEXTEST_TEST_THREADS="${NEXTEST_TEST_THREADS:-$((3 * $(nproc)))}"
+selection=--workspace
+case $#:${1:-} in
+1:quick) filter="not ($slow)" ;;
+2:quick)
+    filter="not ($slow)"
+    selection=$(python3 scripts/select-tests.py since "$2")
+    [ -n "$selection" ] || { echo "no change since $2 can affect a test"; exit 0; }
+    ;;
+1:slow) filter=$slow ;;
+1:consensus) filter='binary(simulation) and test(/^regressions::|^the_same_seed_gives_the_same_trace$/)' ;;
+2:named)
+    selected=$(python3 scripts/select-tests.py named "$2")
+    programs=$(echo "$selected" | sed -n 2p)
+    # shellcheck disable=SC2086
+    [ -z "$programs" ] || cargo build --workspace $programs
+    # shellcheck disable=SC2046
+    exec cargo nextest run $(echo "$selected" | sed -n 1p) --run-ignored all -- "$2"
+    ;;
+*) fail "usage: test.sh quick [REVISION] | slow | consensus | named NAME" ;;
 esac
 
 ignored=default
@@ -31,12 +51,13 @@ if [ "$1" = quick ]; then
     else
         install_missing test
     fi
+    cargo test --workspace --doc
 fi
 
 # Tests sync files. Without this they would wait for the gigabytes that the compiler has just written.
-cargo nextest run --workspace --no-run
+# shellcheck disable=SC2086
+cargo nextest run $selection --no-run
 sync --file-system "${CARGO_TARGET_DIR:-target}"
 
-# Tests of clusters mostly wait, so one more than there are cores keeps them busy.
-exec cargo nextest run --workspace --test-threads "${NEXTEST_TEST_THREADS:-$(($(nproc) + 1))}" \
-    --run-ignored "$ignored" --filterset "$filter"
+# shellcheck disable=SC2086
+exec cargo nextest run $selection --run-ignored "$ignored" --filterset "$filter"

@@ -7,7 +7,7 @@ import urllib.parse
 import urllib.request
 from pathlib import Path
 
-from processes import Process
+from ..stores.processes import Process
 
 RULES = Path(__file__).resolve().with_name("etcd-alerts.yml")
 TIMEOUT = 60

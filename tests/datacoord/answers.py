@@ -3,7 +3,7 @@ import json
 import re
 from collections import namedtuple
 
-from ids import COMPACTED
+from .ids import COMPACTED
 
 # Fields by what they hold.
 SEGMENTS = {"ID", "segID", "segmentID", "segment_id", "segmentIDs", "segments", "flushSegmentIDs"}

@@ -1,30 +1,20 @@
-#!/usr/bin/env python3
 """Sends the recorded calls to a DataCoord to an empty cluster that takes its place, and compares every answer.
 
-usage: replay.py DESCRIPTORS CALLS STORE
-
-DESCRIPTORS  the protocol's descriptor set, as `make descriptors` writes it.
-CALLS        JSON lines, compressed: calls to the DataCoord with their answers, and the orders that it gave.
-STORE        host:port for etcd's clients of a cluster with quorate.milvus.rootPath=by-dev.
+A recording has compressed JSON lines: calls to the DataCoord with their answers, and the orders that it gave.
 
 Stand-ins for the other parts of the Milvus give the cluster what it asks for. An order must come where it was recorded;
 the calls after it are what the other parts made of it. What may be different, and why, is in rules.py.
-
-The last line is 'N equal, M different for a reason, K different'; the exit status is 1 if K > 0.
 """
-import gzip
 import json
-import sys
 import time
 from collections import Counter
 
 import grpc
 
-from answers import Reader, differences
-from ids import COMPACTED, Ids
-from milvus import KEYS, PATIENCE, Milvus, data_of, logs_of, rows_in, time_of
-from protocol import Protocol
-from rules import reason
+from .answers import Reader, differences
+from .ids import COMPACTED, Ids
+from .milvus import KEYS, PATIENCE, Milvus, data_of, logs_of, rows_in, time_of
+from .rules import reason
 
 # Seconds until the cluster must have done what the real DataCoord had. It is halved with each difference.
 BACKGROUND = 20
@@ -193,21 +183,3 @@ class Replay:
     def same(self, method, request):
         told = self.milvus.requests.get(method, {})
         return self.differences(method, request, request, {**told, "base": None})
-
-
-def main():
-    descriptors, calls, store = sys.argv[1:]
-    with gzip.open(calls, "rt") as lines:
-        recorded = [json.loads(line) for line in lines]
-    replay = Replay(Protocol(descriptors), recorded, store)
-    replay.milvus.start()
-    replay.find_cluster()
-    replay.run()
-    for why, count in replay.reasons.most_common():
-        print(f"{count:6}  {why}")
-    print(f"{replay.equal} equal, {replay.excused} different for a reason, {replay.failed} different")
-    sys.exit(1 if replay.failed else 0)
-
-
-if __name__ == "__main__":
-    main()

@@ -1,5 +1,5 @@
 """In what the cluster may answer otherwise than the real DataCoord, and why."""
-from ids import COMPACTED
+from .ids import COMPACTED
 
 # Seconds that a recording takes at most.
 LONGEST = 600

@@ -5,8 +5,8 @@ import subprocess
 
 import yaml
 
-import compose
-from containers import Spec, Volume
+from . import compose
+from .containers import Spec, Volume
 
 CHART = "cluster/helm/quorate"
 # The user and group of a pod that names none, as on OpenShift.

@@ -3,7 +3,7 @@ import json
 import os
 import subprocess
 
-from containers import Spec, Volume
+from .containers import Spec, Volume
 
 
 def read(path, variables=os.devnull):

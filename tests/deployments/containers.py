@@ -9,8 +9,8 @@ import time
 import urllib.request
 from dataclasses import dataclass, field
 
-import images
-from processes import Process
+from . import images
+from ..stores.processes import Process
 
 # Seconds to wait for a container.
 PATIENCE = 120
@@ -85,7 +85,7 @@ def create_bridge(has_ipv6=False):
     """With IPv6, the containers have no IPv4 address except loopback."""
     for kind in ("net", "mnt"):
         if os.path.samefile(f"/proc/self/ns/{kind}", f"/proc/{os.getppid()}/ns/{kind}"):
-            raise RuntimeError("this would change the host's network; run scripts/deployments-test.sh")
+            raise RuntimeError("this would change the host's network; run make deployments-test")
     # For `ip netns`.
     subprocess.run(["mount", "-t", "tmpfs", "tmpfs", "/run"], check=True)
     ip("link set lo up")

@@ -3,7 +3,7 @@ import itertools
 import os
 import time
 
-import containers
+from . import containers
 
 # Seconds for which the address of an ended container still refuses connections.
 TEARDOWN = 0.5

@@ -6,7 +6,7 @@ import shutil
 import subprocess
 from dataclasses import dataclass, field
 
-from settings import write_settings
+from ..milvus.settings import write_settings
 
 DOCKERFILE = "cluster/compose/Dockerfile"
 PATH = "/usr/local/bin:/usr/bin:/bin"
@@ -85,7 +85,7 @@ def milvus(options, directory, settings):
     configs = os.path.join(directory, "configs")
     write_settings(configs, {**MILVUS_DEFAULTS, **settings})
     return Image(
-        {**tools("curl"), "/milvus/bin": options.milvus, "/milvus/configs": configs},
+        {**tools("curl"), "/milvus/bin": options.programs, "/milvus/configs": configs},
         links={"/milvus/logs": "/tmp"},
         variables={"PATH": f"/milvus/bin:{PATH}", "LD_LIBRARY_PATH": "/milvus/bin"},
         workdir="/milvus",

@@ -5,10 +5,10 @@ import subprocess
 from pathlib import Path
 from string import Template
 
-import chart
-import compose
-from containers import PATIENCE, Volume
-from release import Release
+from . import chart
+from . import compose
+from .containers import PATIENCE, Volume
+from .release import Release
 
 DIRECTORY = "cluster/milvus/datacoord"
 TARGET = "s3://milvus/backup"

@@ -5,11 +5,11 @@ import os
 import time
 from pathlib import Path
 
-import chart
-import compose
-from engine import Engine
-from release import Release
-from writer import Writer
+from . import chart
+from . import compose
+from .engine import Engine
+from .release import Release
+from .writer import Writer
 
 DATA = "/var/lib/quorate"
 PODS = [f"quorate-{number}" for number in range(5)]

@@ -8,11 +8,11 @@ import time
 import grpc
 from pymilvus import Collection, MilvusException, connections
 
-import manual
-import polling
-from containers import PATIENCE
-from engine import Engine
-from writers import DIMENSIONS, collection
+from . import manual
+from ..stores import polling
+from .containers import PATIENCE
+from .engine import Engine
+from ..milvus.writers import DIMENSIONS, collection
 
 ROWS = 1000
 DATA = "/var/lib/quorate"

@@ -5,7 +5,7 @@ import re
 import time
 from pathlib import Path
 
-import chart
+from . import chart
 
 VALUES = ["--set=tls.generate=true,etcd.insecure=true,dataNodes.count=0"]
 

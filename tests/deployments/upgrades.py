@@ -7,12 +7,12 @@ import subprocess
 import tarfile
 from pathlib import Path
 
-import chart
-from containers import Spec, Volume
-from engine import Engine
-from membership import PODS, lose_volumes, settle, status, step
-from release import HookFailed, Release
-from writer import Writer
+from . import chart
+from .containers import Spec, Volume
+from .engine import Engine
+from .membership import PODS, lose_volumes, settle, status, step
+from .release import HookFailed, Release
+from .writer import Writer
 
 WITH_DATA_NODES = ["--set=tls.generate=true,etcd.insecure=true,dataNodes.volume.enabled=true"]
 SERVICE, DOMAIN = "quorate.default", "quorate-peers.default.svc"

@@ -1,23 +1,16 @@
-#!/usr/bin/env python3
 """Sends the recorded calls of a Milvus to an empty store, and compares every field of every answer and every event.
 
-usage: replay.py DESCRIPTORS CALLS ENDPOINT[,ENDPOINT...]
-
-DESCRIPTORS  the protocol's descriptor set, as `make descriptors` writes it.
-CALLS        JSON lines, compressed: requests with their answers, and watches with their events.
-ENDPOINT     host:port of a member; the calls go to all of them in turns, one after the other.
+The recording has compressed JSON lines: requests with their responses, and watches with their events. The requests go to
+the members in turn.
 
 Revisions count from the store's at the beginning, and leases are known by who was granted which. Ids of cluster and
-members and terms are not compared. The last line is 'N passed, M failed'; the exit status is 1 if M > 0, 2 if the
-store is not empty.
+members and terms are not compared.
 """
 import gzip
 import itertools
 import json
 import queue
-import sys
 import threading
-import time
 
 import grpc
 from google.protobuf import descriptor_pb2, descriptor_pool, json_format, message_factory
@@ -215,19 +208,6 @@ class Replay:
             self.check(what, watch.expected(until), watch.events(until))
 
 
-def until_writable(store):
-    """Waits until a new store takes writes: this one deletes nothing."""
-    deadline = time.monotonic() + PATIENCE
-    while True:
-        try:
-            store.call("KV/DeleteRange", {"key": "AA=="})
-            return
-        except grpc.RpcError:
-            if time.monotonic() > deadline:
-                raise
-            time.sleep(0.1)
-
-
 def keep_alive(store, ended):
     """Renews what was granted until the end."""
     requests = queue.Queue()
@@ -243,27 +223,19 @@ def keep_alive(store, ended):
         pass
 
 
-def main():
-    descriptors, recording, endpoints = sys.argv[1:]
+def replay(descriptors, recording, endpoints):
+    """Returns the finished `Replay`."""
     with gzip.open(recording, "rt") as lines:
         calls = [json.loads(line) for line in lines]
-    store = Store(Protocol(descriptors), endpoints.split(","))
-    until_writable(store)
+    store = Store(Protocol(descriptors), endpoints)
     first = store.call("KV/Range", {"key": "AA==", "range_end": "AA==", "limit": 1})
-    if first.get("kvs"):
-        print("error: the store is not empty", file=sys.stderr)
-        sys.exit(2)
+    assert not first.get("kvs"), "the store is not empty"
     store.offset = int(first["header"]["revision"]) - 1
     ended = threading.Event()
     threading.Thread(target=keep_alive, args=(store, ended), daemon=True).start()
-    replay = Replay(store)
-    replay.run(calls)
+    result = Replay(store)
+    result.run(calls)
     ended.set()
     for lease in store.leases.values():
         store.call("Lease/LeaseRevoke", {"ID": lease})
-    print(f"{replay.passed} passed, {replay.failed} failed")
-    sys.exit(1 if replay.failed else 0)
-
-
-if __name__ == "__main__":
-    main()
+    return result

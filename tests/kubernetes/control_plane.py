@@ -3,8 +3,8 @@ import json
 import os
 import time
 
-from api import UNANSWERED, Api, Refused
-from processes import Process
+from .api import UNANSWERED, Api, Refused
+from ..stores.processes import Process
 
 # Port of the API server.
 PORT = 53443

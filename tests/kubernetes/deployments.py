@@ -2,7 +2,7 @@
 import itertools
 import time
 
-from api import UNANSWERED, Refused
+from .api import UNANSWERED, Refused
 
 APPS = "/apis/apps/v1/namespaces/default"
 PODS = "/api/v1/namespaces/default/pods"

@@ -7,9 +7,9 @@ import os
 import subprocess
 
 import yaml
-from polling import until
-from stores import Quorate
-from system import System
+from ..stores.polling import until
+from ..stores.stores import Quorate
+from .system import System
 
 CHART, VALUES = "cluster/helm/quorate", "tests/kubernetes/all-values.yaml"
 NAMESPACE = "restricted"

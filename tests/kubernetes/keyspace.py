@@ -2,13 +2,13 @@
 import json
 import os
 import subprocess
-import sys
 
-from control_plane import CLIENT
-from stores import CLIENT as CLIENT_PORT
-from stores import Quorate
-from system import AtWork, System
-from writers import PATH
+from ..browser.chrome import Browser
+from .control_plane import CLIENT
+from ..stores.stores import CLIENT as CLIENT_PORT
+from ..stores.stores import Quorate
+from .system import AtWork, System
+from .writers import PATH
 
 SECRETS, SECRET_BYTES = 40, 30_000
 UPDATES = 600
@@ -42,9 +42,6 @@ def check_commands(store):
 
 def check_page(store, folder, picture):
     """Opens the Keys page through `quorate console`, which has the operator's certificate, and saves a screenshot."""
-    sys.path.append(os.path.join(os.path.dirname(__file__), "../../scripts/browser"))
-    from chrome import Browser
-
     command = [store.binary, "console", "--no-browser", "-o=json", f"--endpoints={store.hosts[0]}:{CLIENT_PORT}"]
     command += store.certificates.options("tls", store.client)
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as console:

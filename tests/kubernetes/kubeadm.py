@@ -3,7 +3,7 @@ import json
 import os
 import subprocess
 
-from control_plane import CLIENT
+from .control_plane import CLIENT
 
 # The checks of a store begin with this word.
 CHECK = "ExternalEtcd"

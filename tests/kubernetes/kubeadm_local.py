@@ -11,7 +11,7 @@ import urllib.request
 from pathlib import Path
 
 import yaml
-from processes import Process
+from ..stores.processes import Process
 
 MANIFEST = Path(__file__).parents[2] / "cluster/kubeadm/etcd.yaml"
 NODE_NAME, NODE_ADDRESS = "node1", "198.51.100.1"
@@ -24,7 +24,7 @@ def run_local(options, directory):
     """Runs this file in a new network namespace, because the manifests use fixed ports. Yields problems."""
     namespace = ["unshare", "--net", *(["--map-root-user"] if os.geteuid() else [])]
     arguments = [options.quorate, options.programs, options.kubectl, options.release, directory]
-    if subprocess.run([*namespace, sys.executable, "-B", __file__, *arguments]).returncode:
+    if subprocess.run([*namespace, sys.executable, "-B", "-m", __name__, *arguments]).returncode:
         yield "Quorate does not work as kubeadm's local etcd"
 
 

@@ -4,11 +4,11 @@ import os
 import time
 from concurrent.futures import ThreadPoolExecutor
 
-from api import UNANSWERED, Refused
-from polling import until
-from restore import kill_leader
-from stores import Quorate
-from system import System
+from .api import UNANSWERED, Refused
+from ..stores.polling import until
+from ..stores.restore import kill_leader
+from ..stores.stores import Quorate
+from .system import System
 
 SECRETS, SECRET_BYTES = 2000, 500_000
 PATH = "/api/v1/namespaces/default/secrets"

@@ -4,14 +4,14 @@ import os
 import time
 from contextlib import suppress
 
-from api import UNANSWERED, Refused
-from control_plane import ControlPlane
-from deployments import Deployer
-from move import objects, without_versions
-from restore import PROMISE, enable_backup, kill_leader, restore
-from stores import Quorate, own_hosts
-from system import certify, make_store
-from writers import PATH
+from .api import UNANSWERED, Refused
+from .control_plane import ControlPlane
+from .deployments import Deployer
+from .move import objects, without_versions
+from ..stores.restore import PROMISE, enable_backup, kill_leader, restore
+from ..stores.stores import Quorate, own_hosts
+from .system import certify, make_store
+from .writers import PATH
 
 
 def create(api, names, seconds):

@@ -1,11 +1,11 @@
 """Moves a Kubernetes from an etcd to replicas of Quorate, and back to another etcd, as docs/kubernetes.md tells it."""
 import os
 
-from control_plane import ControlPlane
-from deployments import Deployer
-from stores import Etcd, Quorate, own_hosts
-from system import certify, make_store
-from writers import PATH
+from .control_plane import ControlPlane
+from .deployments import Deployer
+from ..stores.stores import Etcd, Quorate, own_hosts
+from .system import certify, make_store
+from .writers import PATH
 
 # What must be there after each move.
 KINDS = [PATH, "/apis/apps/v1/deployments", "/apis/apps/v1/replicasets", "/api/v1/pods", "/api/v1/secrets"]

@@ -2,8 +2,8 @@
 import json
 import time
 
-from api import UNANSWERED, Refused
-from writers import PATH
+from .api import UNANSWERED, Refused
+from .writers import PATH
 
 # How long a watch lasts, in seconds. The next one goes on where it ended.
 WATCH = 5

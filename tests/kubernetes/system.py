@@ -6,12 +6,12 @@ import time
 import traceback
 from contextlib import ExitStack
 
-import sidecar
-from control_plane import ACCOUNTS, CLIENT, ControlPlane
-from deployments import Deployer
-from readers import Pager, Watcher
-from stores import Certificates, Quorate, own_hosts
-from writers import Writer
+from ..stores import sidecar
+from .control_plane import ACCOUNTS, CLIENT, ControlPlane
+from .deployments import Deployer
+from .readers import Pager, Watcher
+from ..stores.stores import Certificates, Quorate, own_hosts
+from .writers import Writer
 
 # Who looks after the store.
 OPERATOR = "operator"

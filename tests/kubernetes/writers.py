@@ -3,7 +3,7 @@ import itertools
 import random
 import time
 
-from api import UNANSWERED, Refused
+from .api import UNANSWERED, Refused
 
 PATH = "/api/v1/namespaces/default/configmaps"
 # Objects that each writer keeps.

@@ -7,13 +7,13 @@ from concurrent.futures import ThreadPoolExecutor
 
 from pymilvus import BulkInsertState, Collection, CollectionSchema, DataType, utility
 
-import datacoord
-from client import ask, must
-from polling import until
-from reference import compact, count, create_index, field, flush, indexed, stored_segments
-from rows import vectors
-from steps import PATIENCE
-from takeover import FLUSHED, SESSION
+from . import datacoord
+from .client import ask, must
+from ..stores.polling import until
+from .reference import compact, count, create_index, field, flush, indexed, stored_segments
+from .rows import vectors
+from .steps import PATIENCE
+from .takeover import FLUSHED, SESSION
 
 ROWS, DELETED, DIMENSIONS = 60000, 500, 128
 # The deletes may be saved before or after the compaction. Then another collection is tried.

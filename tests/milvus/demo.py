@@ -11,16 +11,16 @@ import sys
 import threading
 import time
 
-import sample
-from keys import BATCH
-from objects import Directory
-from polling import until
-from server import STANDALONE, Milvus
-from setups import FOLLOW
-from sidecar import Sidecar
-from stores import CLIENT, Quorate
-from trial import read_back
-from writers import Writers
+from . import sample
+from .keys import BATCH
+from .objects import Directory
+from ..stores.polling import until
+from .server import STANDALONE, Milvus
+from .setups import FOLLOW
+from ..stores.sidecar import Sidecar
+from ..stores.stores import CLIENT, Quorate
+from .trial import read_back
+from .writers import Writers
 
 DEFAULT_PORT = 19530
 # Inserts that must be acknowledged before the leader is killed, and again after it.

@@ -6,14 +6,14 @@ import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 
-import stored
-from backup import live_segments
-from doctor_damage import Damage, all_kinds, flushed_segments
-from doctor_load import id_of, use
-from polling import until
-from steps import PATIENCE
-from stored import Metadata, number
-from stores import Etcd
+from . import stored
+from .backup import live_segments
+from .doctor_damage import Damage, all_kinds, flushed_segments
+from .doctor_load import id_of, use
+from ..stores.polling import until
+from .steps import PATIENCE
+from .stored import Metadata, number
+from ..stores.stores import Etcd
 
 # The exit code with findings.
 ATTENTION = 4

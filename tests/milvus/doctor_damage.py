@@ -7,9 +7,9 @@ import time
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, field
 
-import stored
-from objects import Directory
-from stored import number, with_message, with_numbers
+from . import stored
+from .objects import Directory
+from .stored import number, with_message, with_numbers
 
 HOUR = 3600
 DAY = 24 * HOUR

@@ -5,10 +5,10 @@ from collections import Counter
 import grpc
 from pymilvus import Collection, MilvusException, utility
 
-from doctor_load import DIMENSIONS, INDEX, create, id_of
-from reference import count, create_index, flush
-from rows import vectors
-from steps import PATIENCE
+from .doctor_load import DIMENSIONS, INDEX, create, id_of
+from .reference import count, create_index, flush
+from .rows import vectors
+from .steps import PATIENCE
 
 PARTITION = "extra"
 # Milvus builds no index for a segment with fewer than 1,024 rows.

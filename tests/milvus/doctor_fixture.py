@@ -6,13 +6,13 @@ import time
 
 from pymilvus import Collection, CollectionSchema, DataType, Role, db, utility
 
-import stored
-from doctor_load import DIMENSIONS, INDEX, create, fill, id_of, insert, keep, merge
-from polling import until
-from reference import STEPS, count, create_index, field, flush, import_files, vector_field
-from rows import vectors
-from steps import PATIENCE
-from stored import Metadata, decoded, encoded
+from . import stored
+from .doctor_load import DIMENSIONS, INDEX, create, fill, id_of, insert, keep, merge
+from ..stores.polling import until
+from .reference import STEPS, count, create_index, field, flush, import_files, vector_field
+from .rows import vectors
+from .steps import PATIENCE
+from .stored import Metadata, decoded, encoded
 
 FILE = os.path.join(os.path.dirname(__file__), "..", "data", "milvus-2.3.5.jsonl.gz")
 

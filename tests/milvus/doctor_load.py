@@ -4,11 +4,11 @@ from concurrent.futures import ThreadPoolExecutor
 
 from pymilvus import Collection, CollectionSchema, DataType, Role, db, utility
 
-from backup import live_segments
-from polling import until
-from reference import compact, create_index, field, flush, indexed, vector_field
-from rows import vectors
-from steps import PATIENCE
+from .backup import live_segments
+from ..stores.polling import until
+from .reference import compact, create_index, field, flush, indexed, vector_field
+from .rows import vectors
+from .steps import PATIENCE
 
 # Milvus builds no index for a segment with fewer than 1,024 rows.
 ROWS = 3000

@@ -6,12 +6,12 @@ from collections import namedtuple
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 
-import stored
-from doctor import CRITICAL, WARNING, Doctor
-from doctor_damage import VECTOR_FIELD, Damage
-from doctor_effects import ALL_ROWS, EXTRA_ROWS, MISSING, NO_READS, NO_START, NOT_SERVED, ROWS_LOST
-from doctor_effects import create_subject, effect_on
-from stored import HISTORY, Metadata
+from . import stored
+from .doctor import CRITICAL, WARNING, Doctor
+from .doctor_damage import VECTOR_FIELD, Damage
+from .doctor_effects import ALL_ROWS, EXTRA_ROWS, MISSING, NO_READS, NO_START, NOT_SERVED, ROWS_LOST
+from .doctor_effects import create_subject, effect_on
+from .stored import HISTORY, Metadata
 
 # No message, and no number of eight bytes.
 GARBAGE = b"\xff" * 4

@@ -2,7 +2,7 @@
 import time
 from collections import namedtuple
 
-from processes import Process
+from ..stores.processes import Process
 
 # Begins at a second of each minute, hits the process that `victim` finds, and is undone after `lasts` seconds.
 Fault = namedtuple("Fault", "name second lasts victim make undo")

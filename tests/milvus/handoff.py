@@ -3,11 +3,11 @@ from concurrent.futures import ThreadPoolExecutor
 
 from pymilvus import utility
 
-from backup import DIMENSIONS, collection, live_segments
-from polling import until
-from reference import compact, count, create_index, flush, indexed
-from rows import vectors
-from steps import PATIENCE
+from .backup import DIMENSIONS, collection, live_segments
+from ..stores.polling import until
+from .reference import compact, count, create_index, flush, indexed
+from .rows import vectors
+from .steps import PATIENCE
 
 ROWS = 2000
 

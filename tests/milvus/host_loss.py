@@ -4,12 +4,12 @@ import itertools
 import time
 from collections import namedtuple
 
-from polling import until
-from setups import run
-from sidecar import HAProxy, Sidecar
-from stores import Store
-from trial import read_back
-from writers import DATA_TIMEOUT, DIMENSIONS, Writers
+from ..stores.polling import until
+from .setups import run
+from ..stores.sidecar import HAProxy, Sidecar
+from ..stores.stores import Store
+from .trial import read_back
+from .writers import DATA_TIMEOUT, DIMENSIONS, Writers
 
 FAULTS = {"disconnected": Store.disconnected, "frozen": Store.frozen}
 # The longest allowed time between two inserts, in seconds.

@@ -1,13 +1,13 @@
 """A Kafka in memory, in a process of its own: the mock cluster of librdkafka. It keeps the last 5 MB of each topic.
 
-usage: kafka.py FILE    writes its address into the file, and runs until it is killed
+usage: python -m tests.milvus.kafka FILE    writes its address into the file, and runs until it is killed
 """
 import os
 import sys
 
 from confluent_kafka import Producer
 
-from processes import Process
+from ..stores.processes import Process
 
 # Seconds in which it must start.
 PATIENCE = 30
@@ -16,7 +16,7 @@ PATIENCE = 30
 class Kafka:
     def __init__(self, folder):
         self.file = os.path.join(folder, "kafka.address")
-        command = [sys.executable, "-B", os.path.abspath(__file__), self.file]
+        command = [sys.executable, "-B", "-m", __name__, self.file]
         self.process = Process(command, os.path.join(folder, "kafka.log"))
 
     def __enter__(self):

@@ -2,11 +2,11 @@
 import os
 import time
 
-from objects import ACCESS_KEY, BUCKET, SECRET_KEY
-from polling import until
-from restore import PROMISE, enable_backup, kill_leader, restore
-from trial import judge
-from writers import Writers
+from .objects import ACCESS_KEY, BUCKET, SECRET_KEY
+from ..stores.polling import until
+from ..stores.restore import PROMISE, enable_backup, kill_leader, restore
+from .trial import judge
+from .writers import Writers
 
 TARGET = f"s3://{BUCKET}/quorate-backup"
 SESSIONS = [f"by-dev/meta/session/{role}" for role in ("rootcoord", "querycoord")]

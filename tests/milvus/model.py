@@ -9,16 +9,16 @@ from pathlib import Path
 from pymilvus import utility
 from pymilvus.client.types import LoadState
 
-import setups
-from doctor import Doctor
-from model_client import TIMEOUT, Client
-from model_faults import OF_CLUSTER, OF_STANDALONE, Faults
-from model_idle import idle_problems, unflushed
-from model_plan import CLIENTS, plan
-from model_rows import AUTO_COMPACTION, TTL
-from model_run import Run
-from objects import Bucket
-from slow_bucket import SlowBucket
+from . import setups
+from .doctor import Doctor
+from .model_client import TIMEOUT, Client
+from .model_faults import OF_CLUSTER, OF_STANDALONE, Faults
+from .model_idle import idle_problems, unflushed
+from .model_plan import CLIENTS, plan
+from .model_rows import AUTO_COMPACTION, TTL
+from .model_run import Run
+from .objects import Bucket
+from .slow_bucket import SlowBucket
 
 # `patience` is the deadline of each wait, in seconds.
 Part = namedtuple("Part", "faults patience small_collections bucket", defaults=[0, Bucket])

@@ -7,9 +7,9 @@ from pathlib import Path
 
 from pymilvus import BulkInsertState, Collection, CollectionSchema, DataType, FieldSchema, Partition, utility
 
-from client import ask, must
-from model_plan import INDEXES
-from model_rows import ABSENT, Model
+from .client import ask, must
+from .model_plan import INDEXES
+from .model_rows import ABSENT, Model
 
 TEXT_BYTES, DIMENSIONS = 256, 8
 FIELDS = [

@@ -6,8 +6,8 @@ from contextlib import contextmanager
 
 from pymilvus import BulkInsertState, utility
 
-from model_client import TIMEOUT
-from stored import Metadata
+from .model_client import TIMEOUT
+from .stored import Metadata
 
 OF_STANDALONE = [["kill_leader", "kill_leader", "kill_milvus"]]
 OF_CLUSTER = [["kill_leader", "kill_leader", "kill_milvus", "kill_data_node", "kill_data_node"], ["scale_in"]]

@@ -4,12 +4,12 @@ from collections import defaultdict, namedtuple
 import grpc
 from pymilvus.grpc_gen.common_pb2 import SegmentState
 
-from client import ask, must
-from datacoord import INDEX_FILES, LOGS, call, inside, varint
-from model_client import ROW_BYTES, TIMEOUT
-from model_settings import SEGMENT_MEGABYTES
-from stored import number
-from takeover import SESSION
+from .client import ask, must
+from .datacoord import INDEX_FILES, LOGS, call, inside, varint
+from .model_client import ROW_BYTES, TIMEOUT
+from .model_settings import SEGMENT_MEGABYTES
+from .stored import number
+from .takeover import SESSION
 
 CAPACITY = (SEGMENT_MEGABYTES << 20) // ROW_BYTES
 # Quorate also bounds merges by the size in memory that data nodes report, which includes 16 bytes per string.

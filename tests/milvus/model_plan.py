@@ -2,7 +2,7 @@
 import random
 from collections import namedtuple
 
-from model_rows import AUTO_COMPACTION, LONG_TTL, SHORT_TTL, TTL
+from .model_rows import AUTO_COMPACTION, LONG_TTL, SHORT_TTL, TTL
 
 CLIENTS = 2
 SHARED, DEFAULT = "shared", "_default"

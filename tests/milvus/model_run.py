@@ -4,7 +4,7 @@ import time
 
 from pymilvus import BulkInsertState, utility
 
-from model_client import TIMEOUT
+from .model_client import TIMEOUT
 
 FINISHED = (BulkInsertState.ImportCompleted, BulkInsertState.ImportFailed, BulkInsertState.ImportFailedAndCleaned)
 

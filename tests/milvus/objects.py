@@ -9,8 +9,8 @@ from minio import Minio
 from minio.commonconfig import CopySource
 from minio.error import S3Error
 
-from processes import Process
-from stores import own_hosts
+from ..stores.processes import Process
+from ..stores.stores import own_hosts
 
 # Seconds in which MinIO must start.
 PATIENCE = 60

@@ -3,10 +3,10 @@ import os
 import tempfile
 import time
 
-from host_loss import FAULTS
-from objects import Directory
-from processes import Process
-from stores import PATIENCE, Quorate, is_ready
+from .host_loss import FAULTS
+from .objects import Directory
+from ..stores.processes import Process
+from ..stores.stores import PATIENCE, Quorate, is_ready
 
 SAMPLE = "tests/data/sample.parquet"
 

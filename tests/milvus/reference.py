@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """What a user of Milvus does, step by step: collections, rows, indexes, searches, compaction, imports, names, roles.
 
-usage: PYTHONPATH=tests/stores reference.py PORT FOLDER
+usage: python -m tests.milvus.reference PORT FOLDER
 
 PORT    a new Milvus on this machine.
 FOLDER  where Milvus keeps its objects; files to import are put there.
@@ -19,10 +19,10 @@ import pyarrow.parquet
 from pymilvus import BulkInsertState, Collection, CollectionSchema, DataType, FieldSchema, Role
 from pymilvus import connections, db, utility
 
-from client import ask, must, nodes
-from polling import until
-from rows import DIMENSIONS, SEED, TAGS, Rows, columns, vectors
-from steps import PATIENCE, Steps
+from .client import ask, must, nodes
+from ..stores.polling import until
+from .rows import DIMENSIONS, SEED, TAGS, Rows, columns, vectors
+from .steps import PATIENCE, Steps
 
 # With fewer rows Milvus builds no real index.
 ROWS = 20000

@@ -5,8 +5,8 @@ from pathlib import Path
 import grpc
 from grpc import StatusCode
 
-import sidecar
-from stores import CLIENT, ETCD, Certificates, Quorate
+from ..stores import sidecar
+from ..stores.stores import CLIENT, ETCD, Certificates, Quorate
 
 DATACOORD = 53335
 OPERATOR, MILVUS = "ops", "milvus"

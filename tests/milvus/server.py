@@ -8,10 +8,10 @@ from contextlib import ExitStack
 
 from pymilvus import connections, utility
 
-import network
-from client import nodes
-from processes import Process
-from settings import write_settings
+from ..stores import network
+from .client import nodes
+from ..stores.processes import Process
+from .settings import write_settings
 
 # Seconds until Milvus must answer.
 PATIENCE = 180

@@ -4,13 +4,13 @@ import tempfile
 from collections import namedtuple
 from contextlib import ExitStack
 
-import model_settings
-from kafka import Kafka
-from objects import Bucket, Directory
-from secured import SecuredQuorate
-from server import CLUSTER, CLUSTER_AND_DATACOORD, CLUSTER_AND_DATACOORDS, STANDALONE, Milvus
-from sidecar import Sidecar
-from stores import Etcd, Quorate, own_hosts
+from . import model_settings
+from .kafka import Kafka
+from .objects import Bucket, Directory
+from .secured import SecuredQuorate
+from .server import CLUSTER, CLUSTER_AND_DATACOORD, CLUSTER_AND_DATACOORDS, STANDALONE, Milvus
+from ..stores.sidecar import Sidecar
+from ..stores.stores import Etcd, Quorate, own_hosts
 
 # `roles` are those of Milvus's processes; `is_datacoord` says whether the store is also its DataCoord.
 Setup = namedtuple("Setup", "told store roles is_datacoord settings members replica_settings", defaults=[3, {}])

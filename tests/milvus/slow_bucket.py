@@ -6,7 +6,7 @@ import threading
 import time
 from contextlib import suppress
 
-from objects import PORT, Bucket
+from .objects import PORT, Bucket
 
 # Seconds per request.
 DELAY = 2

@@ -3,9 +3,9 @@ import os
 import subprocess
 import time
 
-from setups import STALLED, run
-from trial import judge
-from writers import Writers
+from .setups import STALLED, run
+from .trial import judge
+from .writers import Writers
 
 SECONDS = 40
 

@@ -5,9 +5,9 @@ import posixpath
 import urllib.request
 from collections import namedtuple
 
-from datacoord import inside, varint
-from polling import until
-from stores import ETCD, PATIENCE
+from .datacoord import inside, varint
+from ..stores.polling import until
+from ..stores.stores import ETCD, PATIENCE
 
 ROOT = "by-dev/meta/"
 # The prefix that also includes the bounds of IDs and timestamps.

@@ -5,13 +5,13 @@ import time
 import numpy as np
 from pymilvus import Collection, CollectionSchema, DataType
 
-import datacoord
-from polling import until
-from reference import compact, count, create_index, field, flush, search, stored_segments
-from rows import TAGS, Rows, vectors
-from server import STANDALONE
-from setups import FOLLOW
-from steps import PATIENCE
+from . import datacoord
+from ..stores.polling import until
+from .reference import compact, count, create_index, field, flush, search, stored_segments
+from .rows import TAGS, Rows, vectors
+from .server import STANDALONE
+from .setups import FOLLOW
+from .steps import PATIENCE
 
 # Each has one segment for each shard. With fewer rows Milvus builds no real index.
 PARTITIONS = ["_default", *(f"p{number:02}" for number in range(1, 25))]

@@ -2,9 +2,9 @@
 import time
 from collections import namedtuple
 
-from faults import break_processes
-from keys import BATCH, HALF
-from writers import Writers
+from .faults import break_processes
+from .keys import BATCH, HALF
+from .writers import Writers
 
 # Seconds in which all rows must be readable when the faults are over.
 PATIENCE = 180

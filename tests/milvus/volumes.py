@@ -7,15 +7,15 @@ import time
 from minio.commonconfig import CopySource
 from pymilvus import Collection, connections
 
-from lost_disks import SESSIONS, back_up
-from objects import BUCKET
-from polling import until
-from restore import PROMISE
-from server import STANDALONE, Milvus
-from setups import FOLLOW
-from stores import CLIENT, PEER, Quorate, listens, own_hosts
-from trial import judge
-from writers import DIMENSIONS, Writers
+from .lost_disks import SESSIONS, back_up
+from .objects import BUCKET
+from ..stores.polling import until
+from ..stores.restore import PROMISE
+from .server import STANDALONE, Milvus
+from .setups import FOLLOW
+from ..stores.stores import CLIENT, PEER, Quorate, listens, own_hosts
+from .trial import judge
+from .writers import DIMENSIONS, Writers
 
 STAGING = "staging"
 

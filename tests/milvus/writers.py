@@ -5,8 +5,8 @@ import time
 import numpy as np
 from pymilvus import Collection, CollectionSchema, DataType, FieldSchema, utility
 
-from client import ask, must
-from keys import BATCH, Keys, half
+from .client import ask, must
+from .keys import BATCH, Keys, half
 
 DIMENSIONS = 8
 # Seconds between two inserts. With less, the mock Kafka forgets rows before another data node has read them.

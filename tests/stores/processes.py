@@ -5,7 +5,7 @@ import os
 import signal
 import subprocess
 
-from polling import until
+from .polling import until
 
 # Seconds in which a process must end after SIGTERM.
 PATIENCE = 30

@@ -1,10 +1,9 @@
 """Continuous backup of Quorate's replicas, and their restore after the loss of every disk."""
 import json
-import os
 import shutil
 import time
 
-from stores import CLIENT, PEER
+from .stores import CLIENT, PEER
 
 # Writes that were acknowledged this many seconds before the loss must be restored.
 PROMISE = 5
@@ -29,7 +28,7 @@ def restore(store, target):
     members = ",".join(f"{host}={host}:{PEER}={host}:{CLIENT}" for host in store.hosts)
     until = []
     for host in store.hosts:
-        directory = os.path.join(store.folder, f"{store.name}-{host}")
+        directory = store.data_dir(host)
         shutil.rmtree(directory)
         own = [f"--data-dir={directory}", f"--name={host}", f"--initial-cluster={members}"]
         until = [f"--until={store.run('snapshot', 'restore', target, *own, *until)['index']}"]

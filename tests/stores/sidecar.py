@@ -3,9 +3,9 @@ import os
 import re
 from pathlib import Path
 
-from network import loopback_hosts
-from processes import Process
-from stores import CLIENT, ETCD, HEALTH, PATIENCE, is_ready, listens
+from .network import loopback_hosts
+from .processes import Process
+from .stores import CLIENT, ETCD, HEALTH, PATIENCE, is_ready, listens
 
 # Certificates must name it.
 (HOST,) = loopback_hosts(1)

@@ -8,10 +8,10 @@ import ssl
 import subprocess
 import urllib.request
 
-import network
-from network import own_hosts
-from polling import until
-from processes import Process
+from . import network
+from .network import own_hosts
+from .polling import until
+from .processes import Process
 
 # Seconds in which a store must start to serve.
 PATIENCE = 60
@@ -57,9 +57,11 @@ class Store:
         self.sidecar = None
         self.members = []
         for host in self.hosts:
-            name = f"{self.name}-{host}"
-            command = [*network.isolate(host), binary, *self.arguments(host, os.path.join(folder, name))]
-            self.members.append(Process(command, os.path.join(folder, name + ".log")))
+            command = [*network.isolate(host), binary, *self.arguments(host, self.data_dir(host))]
+            self.members.append(Process(command, self.data_dir(host) + ".log"))
+
+    def data_dir(self, host):
+        return os.path.join(self.folder, f"{self.name}-{host}")
 
     def __enter__(self):
         try:
@@ -156,14 +158,13 @@ class Quorate(Store):
         super().__init__(binary, folder, *others)
 
     def arguments(self, host, folder):
-        ports = {"client": CLIENT, "peer": PEER, "health": HEALTH}
-        listen = [f"--{kind}-listen={host}:{port}" for kind, port in ports.items()]
-        own = [f"quorate.listen.etcd={host}:{ETCD}", "quorate.peer.insecure=true"]
+        ports = {"client": CLIENT, "peer": PEER, "health": HEALTH, "etcd": ETCD}
+        own = [*(f"quorate.listen.{kind}={host}:{port}" for kind, port in ports.items()), "quorate.peer.insecure=true"]
         if self.certificates:
             files = zip(("cert", "key", "ca"), (*self.certificates.of(host), self.certificates.ca))
             own += [f"quorate.client.tls.{kind}={file}" for kind, file in files]
         own = [f"--set={setting}" for setting in own]
-        return ["server", f"--config={self.settings}", f"--data-dir={folder}", *listen, *own]
+        return ["server", f"--config={self.settings}", f"--data-dir={folder}", *own]
 
     def configure(self, settings):
         """Settings by their names. All others have their defaults."""
@@ -187,12 +188,13 @@ class Quorate(Store):
     def client_endpoints(self):
         return ",".join(f"{host}:{CLIENT}" for host in self.hosts)
 
+    def client_options(self):
+        options = [f"--endpoints={self.client_endpoints()}"]
+        return options + (self.certificates.options("tls", self.client) if self.certificates else [])
+
     def run(self, *command):
         """What a command of Quorate's answers. It must succeed."""
-        options = [f"--endpoints={self.client_endpoints()}", "-o=json"]
-        if self.certificates:
-            options += self.certificates.options("tls", self.client)
-        told = subprocess.run([self.binary, *command, *options], stdout=subprocess.PIPE)
+        told = subprocess.run([self.binary, *command, "-o=json", *self.client_options()], stdout=subprocess.PIPE)
         if told.returncode:
             raise RuntimeError(f"quorate {' '.join(command)} ends with {told.returncode}: {told.stdout.decode()}")
         return json.loads(told.stdout)

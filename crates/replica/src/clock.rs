@@ -159,9 +159,7 @@ mod tests {
         assert_eq!(clocks.wall_clocks().reached_ms, None);
         clocks.set_member_clock(third, 9000);
         clocks.set_voters(1, &[]);
-        assert_eq!(
-            clocks.wall_clocks().reached_ms,
-            Some(clocks.wall_clocks().own_ms)
-        );
+        let alone = clocks.wall_clocks();
+        assert_eq!(alone.reached_ms, Some(alone.own_ms));
     }
 }

@@ -18,7 +18,7 @@ slow='(binary(simulation) and not test(/^(event_times|dead_nodes)::|after_a_week
     or test(/^malformed_requests::/) or test(a_third_data_node_gets_a_hundred)
     or test(every_variant_of_every_mistake)'
 # .config/nextest.toml says how many of these slots a test takes.
-export NEXTEST_TEST_THREADS="${NEXTEST_TEST_THREADS:-$((3 * $(nproc)))}"
+slots=${NEXTEST_TEST_THREADS:-$((3 * $(nproc)))}
 selection=--workspace
 case $#:${1:-} in
 1:quick) filter="not ($slow)" ;;
@@ -35,7 +35,7 @@ case $#:${1:-} in
     # shellcheck disable=SC2086
     [ -z "$programs" ] || cargo build --workspace $programs
     # shellcheck disable=SC2046
-    exec cargo nextest run $(echo "$selected" | sed -n 1p) --run-ignored all -- "$2"
+    exec cargo nextest run $(echo "$selected" | sed -n 1p) --test-threads "$slots" --run-ignored all -- "$2"
     ;;
 *) fail "usage: test.sh quick [REVISION] | slow | consensus | named NAME" ;;
 esac
@@ -60,4 +60,4 @@ cargo nextest run $selection --no-run
 sync --file-system "${CARGO_TARGET_DIR:-target}"
 
 # shellcheck disable=SC2086
-exec cargo nextest run $selection --run-ignored "$ignored" --filterset "$filter"
+exec cargo nextest run $selection --test-threads "$slots" --run-ignored "$ignored" --filterset "$filter"

@@ -137,7 +137,7 @@ docs: build-setup ## build the API documentation, with every warning as an error
 
 ##@ Test and lint
 
-# Variables of these names in the environment must not narrow the run.
+# $(call given,NAME) ignores the environment, where a variable ONLY or SINCE would silently narrow the run.
 given = $(if $(filter command line,$(origin $1)),$($1))
 
 test: setup $(if $(call given,ONLY),,programs lint-rust) ## run formatting, lints, checks of the repository and all but the slow tests; ONLY=NAME runs one test; SINCE=HEAD the tests that your changes can affect
@@ -200,9 +200,9 @@ lint-rust: setup
 lint-fuzz: setup
 	RUSTFLAGS="--cfg fuzzing" cargo clippy --locked --manifest-path tests/fuzz/Cargo.toml --target-dir $(TARGET)/fuzz/lint -- -D warnings
 
-# quorate-lab would enable the feature again.
+# The excluded packages would enable the feature again.
 lint-replica: setup
-	cargo clippy --workspace --exclude quorate-lab --no-default-features -- -D warnings
+	cargo clippy --workspace --exclude quorate-lab --exclude quorate-features --no-default-features -- -D warnings
 	cargo clippy --package quorate-example -- -D warnings
 
 deny:

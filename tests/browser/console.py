@@ -282,6 +282,8 @@ def follow_link(browser, link):
     page.until_text("Replicas")
     page.until("the verdict names the token that expires",
                r"/expiring.*in \d+ min/.test(document.querySelector('.verdict').innerText)")
+    # This link appears later than the others, and moves them.
+    page.until("the navigation has Keys", "document.querySelector('nav').innerText.includes('Keys')")
     page.click("Data", "nav")
     page.until_text("films")
     page.click("Actions", "main")

@@ -1,5 +1,5 @@
 """Uses the console in a real browser."""
-import json
+import re
 import secrets
 from argparse import Namespace
 from pathlib import Path
@@ -60,9 +60,9 @@ def test_roles(cluster, browser, options, directory):
 
     store.token("reader", "expiring", "--expires=54m")
     console = store.start("console", "console", "--no-browser", "-o=json", *store.client_options())
-    lines = until(lambda: [line for line in Path(console.log).read_text().splitlines() if '"link"' in line], "the link")
+    link = until(lambda: re.search(r'"link": *"([^"]+)"', Path(console.log).read_text()), "the link")[1]
     with Browser(directory) as fresh:
-        follow_link(fresh, json.loads("{" + lines[0].strip(" {},") + "}")["link"])
+        follow_link(fresh, link)
 
 
 def test_scenarios(cluster, browser, options):

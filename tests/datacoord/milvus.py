@@ -73,7 +73,14 @@ class Milvus(grpc.GenericRpcHandler):
         for name, port in zip(names, ports):
             session = {"ServerID": SERVER_ID, "Address": f"127.0.0.1:{port}", "Version": "2.3.5"}
             self.put(f"{KEYS}session/{name}", json.dumps(session).encode())
-        threading.Thread(target=self.follow_channels, daemon=True).start()
+        self.stopped = threading.Event()
+        self.follower = threading.Thread(target=self.follow_channels, daemon=True)
+        self.follower.start()
+
+    def stop(self):
+        self.stopped.set()
+        self.follower.join()
+        self.server.stop(None)
 
     def put(self, key, value):
         request = {"key": encode(key.encode()), "value": encode(value)}
@@ -90,7 +97,7 @@ class Milvus(grpc.GenericRpcHandler):
         """Takes and gives back channels as ordered."""
         order = self.protocol.types("DataNode/CheckChannelOperationProgress")[0]
         states = order.DESCRIPTOR.fields_by_name["state"].enum_type
-        while True:
+        while not self.stopped.is_set():
             for key, value in self.read(WATCHES).items():
                 watch = order.FromString(value)
                 done = DONE.get(states.values_by_number[watch.state].name)

@@ -30,8 +30,11 @@ def test_replay(recording, cluster, options, directory):
         recorded = [json.loads(line) for line in lines]
     replay = Replay(Protocol(options.descriptors), recorded, store.endpoints[0])
     replay.milvus.start()
-    replay.find_cluster()
-    replay.run()
+    try:
+        replay.find_cluster()
+        replay.run()
+    finally:
+        replay.milvus.stop()
     for why, count in replay.reasons.most_common():
         print(f"{count:6}  {why}")
     print(f"{replay.equal} equal, {replay.excused} different for a reason, {replay.failed} different")

@@ -38,7 +38,7 @@ pub struct NodeFields {
     proposer: Proposer,
     reader: ReadBarriers,
     wall: Arc<dyn Clocks>,
-    /// See [`set_first_feature_level`](Self::set_first_feature_level).
+    /// See [`set_first_feature_level`](Node::set_first_feature_level).
     first_level: AtomicU32,
     clock_faults: ClockFaults,
     epoch: ArcSwapOption<Epoch>,

@@ -113,7 +113,7 @@ pub(super) struct ReplicaFields {
     clocks: Arc<MemberClocks>,
     /// The first commit index received from a leader. This replica has caught up once it has applied that index.
     committed: OnceLock<u64>,
-    /// Set once [`is_caught_up`](Self::is_caught_up) and [`has_joined`](Self::has_joined) hold.
+    /// Set once [`is_caught_up`](Replica::is_caught_up) and [`has_joined`](Replica::has_joined) hold.
     caught_up: AtomicBool,
     joined: AtomicBool,
     /// When this replica last heard from a leader. Initially the start time.

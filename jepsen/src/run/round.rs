@@ -17,12 +17,13 @@ use crate::wait::PATIENCE;
 use crate::watch::Watch;
 use crate::workload::Load;
 
-/// Operations a second that must be acknowledged before a fault, or the fault proves nothing.
-const RATE_MIN: f64 = 100.0;
-/// Time in which they are counted.
-const RATE_WINDOW: Duration = Duration::from_secs(1);
-/// How long the load may take to reach that rate.
-const RATE_TIMEOUT: Duration = Duration::from_secs(20);
+/// Operations that must be acknowledged before a fault, or the fault proves nothing. This is not a rate, because that
+/// depends on the machine.
+const OPERATIONS_MIN: f64 = 100.0;
+/// Time between two counts.
+const COUNT_INTERVAL: Duration = Duration::from_secs(1);
+/// How long the clients may take for them.
+const OPERATIONS_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long faults last, in milliseconds. Elections take some hundred milliseconds.
 pub const HOLD_MS: Range<u64> = 2000..5000;
 /// The same for short runs.
@@ -60,7 +61,7 @@ impl Stage {
         // Drawn before any waiting, so that a seed always gives the same choices.
         let hold = Duration::from_millis(rng.random_range(self.hold_ms.clone()));
         let before = self.watch.wait_for_leader(PATIENCE).await?;
-        let rate = self.busy().await;
+        let (rate, is_busy) = self.busy().await;
         let view = View {
             replicas: self.rig.cluster.len(),
             nodes: self.rig.nodes(),
@@ -135,7 +136,7 @@ impl Stage {
             void = Some(reasons.join("; "));
         }
         proofs.extend(reasons.iter().map(|reason| format!("VOID: {reason}")));
-        if rate < RATE_MIN {
+        if !is_busy {
             void = Some(format!("only {rate:.0} operations a second before it"));
         }
         Ok(Round {
@@ -169,15 +170,15 @@ impl Stage {
         })
     }
 
-    /// Waits until the load has reached its rate, for `RATE_TIMEOUT` at most. Returns operations per second.
-    async fn busy(&self) -> f64 {
-        let started = Instant::now();
+    /// Waits until enough operations are acknowledged. Returns their rate, and whether they came in time.
+    async fn busy(&self) -> (f64, bool) {
+        let (started, from) = (Instant::now(), self.history.now());
         loop {
-            let from = self.history.now();
-            tokio::time::sleep(RATE_WINDOW).await;
-            let rate = self.history.rate(from);
-            if rate >= RATE_MIN || started.elapsed() > RATE_TIMEOUT {
-                return rate;
+            tokio::time::sleep(COUNT_INTERVAL).await;
+            let (rate, waited) = (self.history.rate(from), started.elapsed());
+            let is_busy = rate * waited.as_secs_f64() >= OPERATIONS_MIN;
+            if is_busy || waited > OPERATIONS_TIMEOUT {
+                return (rate, is_busy);
             }
         }
     }

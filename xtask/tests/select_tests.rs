@@ -135,7 +135,7 @@ fn a_new_test_affects_only_its_package() {
 #[test]
 fn a_page_affects_only_the_tests_that_read_it() {
     assert_eq!(after_changing("docs/rules.md"), "meta quorate-features");
-    assert_eq!(after_changing("docs/other.md"), "");
+    assert_eq!(after_changing("docs/other.png"), "");
 }
 
 #[test]

@@ -17,6 +17,8 @@ from pathlib import Path
 FEATURES = "quorate-features"
 # The tests of these packages start the binary, so cargo does not know that they depend on it.
 START_THE_BINARY = {"quorate-tests", "quorate-lab"}
+# The packages of the programs that those tests start.
+PROGRAMS = {"quorate", "quorate-jepsen", "quorate-tests"}
 # A change to one of these can affect any test.
 SHARED = ("Cargo.toml", "Cargo.lock", ".cargo/", ".config/nextest.toml", "proto/", "tests/data/")
 TEST = re.compile(r"^( *)#\[(?:tokio::)?test\b.*?\bfn (\w+)", re.MULTILINE | re.DOTALL)
@@ -118,7 +120,7 @@ def since(packages: list[Package], revision: str) -> None:
     tested: set[str] = set()
     for file in changed:
         owners = [package for package in packages if file.is_relative_to(package.directory)]
-        if owners and file.suffix != ".py":
+        if owners and file.suffix not in (".py", ".md"):
             owner = max(owners, key=lambda package: len(package.directory.parts))
             is_code = file.name in ("Cargo.toml", "build.rs") or file.is_relative_to(owner.directory / "src")
             (rebuilt if is_code else tested).add(owner.name)
@@ -128,7 +130,7 @@ def since(packages: list[Package], revision: str) -> None:
     while more := {package.name for package in packages if package.dependencies & rebuilt} - rebuilt:
         rebuilt |= more
     tested |= rebuilt | {package.name for package in packages if package.dev_dependencies & rebuilt}
-    if rebuilt & {"quorate", "quorate-jepsen"}:
+    if rebuilt & PROGRAMS:
         tested |= START_THE_BINARY
     print(*(f"--package={name}" for name in sorted(tested | {FEATURES} if tested else ())))
 

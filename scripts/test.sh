@@ -26,6 +26,8 @@ case $#:${1:-} in
     filter="not ($slow)"
     selection=$(python3 scripts/select-tests.py since "$2")
     [ -n "$selection" ] || { echo "no change since $2 can affect a test"; exit 0; }
+    # The changed package may have no tests.
+    export NEXTEST_NO_TESTS=warn
     ;;
 1:slow) filter=$slow ;;
 1:consensus) filter='binary(simulation) and test(/^regressions::|^the_same_seed_gives_the_same_trace$/)' ;;

@@ -136,6 +136,8 @@ fn a_new_test_affects_only_its_package() {
 fn a_page_affects_only_the_tests_that_read_it() {
     assert_eq!(after_changing("docs/rules.md"), "meta quorate-features");
     assert_eq!(after_changing("docs/other.png"), "");
+    let beside_tests = ["crates/quorate-tests", "README.md"].join("/");
+    assert_eq!(after_changing(&beside_tests), "");
 }
 
 #[test]

@@ -197,31 +197,31 @@ def test_setup(part, options, directory):
     uses["doctor-fixture"] = record
     setup = part.removesuffix(S3)
     print(f"a user of {SETUPS[setup].told}, some minutes", flush=True)
-    assert not run(part, options, directory, uses.get(setup, compare))
+    assert list(run(part, options, directory, uses.get(setup, compare))) == []
 
 
 @pytest.mark.parametrize("part", parts(MODEL_PARTS, model.PARTS))
 def test_model(part, options, directory):
-    assert not model.run_part(part, options, directory)
+    assert list(model.run_part(part, options, directory)) == []
 
 
 def test_stalled_disks(options, directory):
-    assert not stall_disks(options, directory)
+    assert list(stall_disks(options, directory)) == []
 
 
 @pytest.mark.parametrize("part", host_loss.PARTS)
 def test_host_loss(part, options, directory, faults):
-    assert not host_loss.run_part(part, options, directory)
+    assert list(host_loss.run_part(part, options, directory)) == []
 
 
 def test_host_loss_own_clients(options, directory, faults):
-    assert not lose_leaders(options, directory)
+    assert list(lose_leaders(options, directory)) == []
 
 
 def test_store_faults(options, directory, faults):
-    assert not break_stores(options, directory)
+    assert list(break_stores(options, directory)) == []
 
 
 @pytest.mark.parametrize("setup", FAULTS, ids="{}-faults".format)
 def test_datacoord_faults(setup, options, directory, faults, baseline):
-    assert not break_datacoord(setup, options, directory, baseline)
+    assert list(break_datacoord(setup, options, directory, baseline)) == []

@@ -6,8 +6,6 @@
 declare -A PIDS
 # The signal for processes that still run at the end. `quorate dev` ends its own processes on TERM.
 END_BY=TERM
-# Log lines to hide when logs are shown, as a pattern of grep.
-NOISE='^$'
 
 # in_a_folder NAME: makes ROOT, and cleans up when the test ends.
 in_a_folder() {
@@ -24,7 +22,7 @@ clean_up() {
         for log in "$ROOT"/*.log; do
             [ -e "$log" ] || continue
             printf -- '--- the end of %s\n' "$(basename "$log")"
-            grep -v -- "$NOISE" "$log" | tail -n 10 || true
+            grep -v '^$' "$log" | tail -n 10 || true
         done >&2
     fi
     # The shell would report each killed process.

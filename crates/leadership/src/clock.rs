@@ -1,7 +1,7 @@
 //! Allocates timestamps from memory, within a window that is reserved through the Raft log.
 //!
 //! Timestamps are unique and strictly increasing across leaders: none is allocated at or above the replicated bound,
-//! and the next leader starts at that bound. Setting a wall clock back does not move them back.
+//! and the next epoch starts at that bound. Setting a wall clock back does not move them back.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,6 +13,7 @@ use quorate_planted::planted;
 use quorate_replica::clock::{Clocks, WallClocks};
 use quorate_runtime::millis;
 use tokio::sync::Notify;
+use tokio_util::sync::CancellationToken;
 
 use super::physical::Physical;
 use crate::error::{ApiError, Result};
@@ -24,6 +25,8 @@ const LEAD_MS_MAX: u64 = 1000;
 /// Allocates the leader's timestamps for one epoch.
 pub struct TimestampAllocator {
     term: u64,
+    /// Cancelled when the epoch ends, and before the next one reads the bound.
+    ended: CancellationToken,
     physical: Physical,
     /// The bound that the previous leader reserved.
     inherited: Ts,
@@ -46,6 +49,7 @@ impl TimestampAllocator {
     /// Starts at the previous leader's `bound`, or slightly later.
     pub(crate) fn new(
         term: u64,
+        ended: CancellationToken,
         clocks: Arc<dyn Clocks>,
         mut bound: Ts,
         window: Duration,
@@ -56,6 +60,7 @@ impl TimestampAllocator {
         }
         Self {
             term,
+            ended,
             physical: Physical::new(clocks, bound),
             inherited: bound,
             window,
@@ -112,10 +117,16 @@ impl TimestampAllocator {
     /// known to be the latest only after leadership is confirmed.
     ///
     /// # Errors
-    /// The window could not be extended: there is no quorum, or leadership was lost.
+    /// The epoch has ended, or the window could not be extended because there is no quorum.
     pub async fn alloc(&self, count: u32) -> Result<Ts> {
         loop {
-            if let Some(first) = self.take(count) {
+            let first = self.take(count);
+            // A later epoch of the same term may already allocate from a window that this one has extended too late.
+            // The check follows `take`, so that it covers the window from which the timestamps came.
+            if self.ended.is_cancelled() {
+                return Err(ApiError::NotReady("the leader lease has expired".into()));
+            }
+            if let Some(first) = first {
                 return Ok(first);
             }
             self.extend().await?;

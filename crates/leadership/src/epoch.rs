@@ -30,7 +30,7 @@ pub struct Epoch {
     pub ids: IdAllocator,
     /// The start of the epoch. No earlier leader has allocated a later timestamp.
     pub began: Ts,
-    /// Cancelled when the epoch ends, which stops the loops.
+    /// Cancelled when the epoch ends, which stops the loops and the allocation of timestamps.
     pub cancel: CancellationToken,
     pub(crate) clock_watch: ClockWatch,
     consensus: Consensus,
@@ -55,16 +55,22 @@ impl Epoch {
             (state.now(), state.clock_bound().max(state.now()))
         };
         restore::wait_for_wall_clock(node, bound).await;
-        let clocks = node.clocks().clone();
-        let clock =
-            TimestampAllocator::new(term, clocks, bound, settings.clock_window, proposer.clone());
+        let cancel = CancellationToken::new();
+        let clock = TimestampAllocator::new(
+            term,
+            cancel.clone(),
+            node.clocks().clone(),
+            bound,
+            settings.clock_window,
+            proposer.clone(),
+        );
         let first = clock.alloc(1).await?;
         let epoch = Arc::new(Self {
             term,
             clock,
             ids: IdAllocator::new(term, settings.id_window, proposer.clone()),
             began: first.max(bound),
-            cancel: CancellationToken::new(),
+            cancel,
             clock_watch: ClockWatch::new(last),
             consensus: node.consensus().clone(),
             proposer,

@@ -9,6 +9,7 @@
 //! - a leader that loses power after it has sent entries and before it has synced them, and is back at once.
 
 mod canceled;
+mod ended_epoch;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -4,7 +4,9 @@ use std::time::Duration;
 
 use quorate_sim::world::Place;
 use quorate_sim::{script, upgrade};
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
+
+use super::PATIENCE;
 
 #[test]
 fn an_ended_epoch_issues_no_timestamp_after_its_leader_has_regained_the_quorum() {
@@ -22,15 +24,22 @@ fn an_ended_epoch_issues_no_timestamp_after_its_leader_has_regained_the_quorum()
                     cluster.world.cut(Place::Replica(from), Place::Replica(to));
                 }
             }
-            ended.cancel.cancelled().await;
+            timeout(PATIENCE, ended.cancel.cancelled())
+                .await
+                .expect("the epoch ends without a quorum");
             for follower in cluster.ids() {
                 let (leader, follower) = (Place::Replica(leader), Place::Replica(follower));
                 cluster.world.mend(leader, follower);
                 cluster.world.mend(follower, leader);
             }
-            while cluster.leader().is_none() {
-                sleep(Duration::from_millis(10)).await;
-            }
+            let serving = async {
+                while cluster.leader().is_none() {
+                    sleep(Duration::from_millis(10)).await;
+                }
+            };
+            timeout(PATIENCE, serving)
+                .await
+                .expect("a new epoch begins with a quorum");
 
             let issued = ended.clock.alloc(1).await;
             assert!(issued.is_err(), "the ended epoch issued {issued:?}");
